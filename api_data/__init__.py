@@ -11,7 +11,7 @@ lists the features with their defaults. The program writes to `apimachinery/sche
 - `openapi_defaults.json`: defaults in OpenAPI 3 that `apiserver/openapi/schemas.py` does not derive; null for none.
 - `rules.json`: the rules of fields that tags such as `+k8s:required` publish; `kinds/parts/field_rules.py` explains and
   applies them. Tags that are alpha are left out: upstream's older code still answers there.
-- `dropped.json`: for each kind the fields that are off, each with its feature; `kinds/writing.py` removes them.
+- `dropped.json`: for each kind the fields that are off, each with its feature; `kinds/write_strategy.py` removes them.
 - `features.json`: all features; those that nobody can switch any more with the value that they keep.
 
 `decisions.json` says what was decided of each feature that a field has, and of fields, kinds and verbs without one:

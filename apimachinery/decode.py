@@ -12,16 +12,23 @@ from apimachinery.gvk import GroupVersionKind, join_api_version, split_api_versi
 from apimachinery.resources import ResourceInfo
 from apimachinery.schema import json_body
 from apimachinery.schema.build import object_meta, type_of
-from apimachinery.schema.json_body import SyntaxProblem
-from apimachinery.schema.nodes import DecodeError, Findings, Mismatch, Place, SchemaNode, json_word
+from apimachinery.schema.json_body import BodySyntaxError
+from apimachinery.schema.nodes import (
+    DecodeError,
+    DecodeReport,
+    LinkedPath,
+    SchemaNode,
+    TypeMismatchError,
+    json_type_name,
+)
 
 JSON = "application/json"
 PROTOBUF = "application/vnd.kubernetes.protobuf"
 #: Accepted in bodies although the version is no longer served: clients have sent it for years.
-_ALSO_TAKEN = frozenset((("policy/v1beta1", "Eviction"),))
+_ACCEPTED_LEGACY_KINDS = frozenset((("policy/v1beta1", "Eviction"),))
 
 
-class Kinded(Protocol):
+class HasGroupVersionKind(Protocol):
     """Anything with a group, version and kind: a ResourceInfo, SubresourceInfo or GroupVersionKind."""
 
     @property
@@ -39,7 +46,7 @@ class Decoded(Struct):
     unknown: list[str] = []
     duplicates: list[str] = []
     #: Fields that were sent empty and are stored as null, with their places. The client still owns them.
-    emptied: Sequence[tuple[Place, Any]] = ()
+    emptied: Sequence[tuple[LinkedPath, Any]] = ()
 
     @property
     def findings(self) -> list[str]:
@@ -50,7 +57,7 @@ class Decoded(Struct):
 def parse(data: bytes, content_type: str) -> tuple[Any, list[str]]:
     """Parses a JSON or YAML body without a schema; returns the value and messages about duplicate fields.
 
-    Raises `SyntaxProblem` (a ValueError).
+    Raises `BodySyntaxError` (a ValueError).
     """
     if "yaml" in content_type:
         from apimachinery.schema import yaml_body  # most clients send JSON
@@ -60,18 +67,18 @@ def parse(data: bytes, content_type: str) -> tuple[Any, list[str]]:
     return value, json_body.duplicates(data, value)
 
 
-def decode(info: Kinded, data: bytes, content_type: str = JSON) -> Decoded:
+def decode(info: HasGroupVersionKind, data: bytes, content_type: str = JSON) -> Decoded:
     """Decodes the body of a request for `info`'s kind. Raises StatusError 400, in upstream's words."""
     if PROTOBUF in content_type:
         return _decode_protobuf(info, data)
     try:
         value, duplicates = parse(data, content_type)
-    except SyntaxProblem as error:
+    except BodySyntaxError as error:
         raise _unrecognized(info, f"couldn't get version/kind; json parse error: {error}") from None
     return decode_value(info, value, duplicates)
 
 
-def decode_value(info: Kinded, value: Any, duplicates: list[str] | None = None) -> Decoded:
+def decode_value(info: HasGroupVersionKind, value: Any, duplicates: list[str] | None = None) -> Decoded:
     """Like `decode`, for a parsed body; does not change `value`."""
     node = type_of(info.group, info.version, info.kind)
     expected = join_api_version(info.group, info.version)
@@ -81,22 +88,22 @@ def decode_value(info: Kinded, value: Any, duplicates: list[str] | None = None) 
     else:
         api_version, kind = _declared(info, value, required=node is None)
         _check_kind(info, api_version, kind)
-    findings = Findings()
+    findings = DecodeReport()
     obj = _typed(info, node, value, api_version, kind, findings)
     obj["apiVersion"] = expected
     obj["kind"] = info.kind
     return Decoded(obj, findings.unknown, duplicates or [], emptied=findings.emptied)
 
 
-def typed(info: Kinded, value: Any, *, partial: bool = False, known: Mapping[str, Any] = {}) -> Decoded:
+def typed(info: HasGroupVersionKind, value: Any, *, partial: bool = False, known: Mapping[str, Any] = {}) -> Decoded:
     """Decodes the result of a patch against the kind's schema.
 
     Raises DecodeError, since the caller builds the response. With `partial`, the value has only some fields of an
     object. `known` is an object that was decoded already; fields shared with it are not checked again.
     """
     if not isinstance(value, dict):
-        raise DecodeError(f"json: cannot unmarshal {json_word(value)} into Go value of type v1.{info.kind}")
-    findings = Findings(partial=partial)
+        raise DecodeError(f"json: cannot unmarshal {json_type_name(value)} into Go value of type v1.{info.kind}")
+    findings = DecodeReport(partial=partial)
     node = type_of(info.group, info.version, info.kind)
     try:
         if node is None:
@@ -119,19 +126,19 @@ def decode_options(kind: str, data: bytes, content_type: str = JSON) -> Decoded:
         return _decode_protobuf(info, data, any_version=True)
     try:
         value, duplicates = parse(data, content_type)
-    except SyntaxProblem as error:
+    except BodySyntaxError as error:
         raise _unrecognized(info, f"couldn't get version/kind; json parse error: {error}") from None
     api_version, declared = _declared(info, value, required=False)
     if declared != kind:
         if declared.endswith("Options"):
             raise bad_request(f"decoded object cannot be converted to {kind}")
         raise bad_request(f"no kind {quote(declared)} is registered for version {quote(api_version)}")
-    findings = Findings()
+    findings = DecodeReport()
     obj = _typed(info, type_of("", "v1", kind), value, "v1", kind, findings)
     return Decoded(obj | {"apiVersion": "v1", "kind": kind}, findings.unknown, duplicates)
 
 
-def _decode_protobuf(info: Kinded, data: bytes, any_version: bool = False) -> Decoded:
+def _decode_protobuf(info: HasGroupVersionKind, data: bytes, any_version: bool = False) -> Decoded:
     """Decodes a protobuf body. The message is canonical already, so it needs no second pass."""
     from apimachinery import protobuf
 
@@ -153,7 +160,7 @@ class _MetaKind(GroupVersionKind):
     """An options kind such as DeleteOptions; error messages do not name it."""
 
 
-def _declared(info: Kinded, value: Any, required: bool) -> tuple[str, str]:
+def _declared(info: HasGroupVersionKind, value: Any, required: bool) -> tuple[str, str]:
     """The body's apiVersion and kind; missing ones are taken from the request, except for custom resources."""
     if value is None:
         value = {}
@@ -161,9 +168,9 @@ def _declared(info: Kinded, value: Any, required: bool) -> tuple[str, str]:
         shape = (
             'struct { APIVersion string "json:\\"apiVersion,omitempty\\""; Kind string "json:\\"kind,omitempty\\"" }'
         )
-        complaint = f"json: cannot unmarshal {json_word(value)} into Go value of type {shape}"
+        complaint = f"json: cannot unmarshal {json_type_name(value)} into Go value of type {shape}"
         raise _unrecognized(info, f"couldn't get version/kind; json parse error: {complaint}")
-    if problem := unreadable_kind(value):
+    if problem := type_meta_error(value):
         raise _unrecognized(info, problem)
     kind, api_version = value.get("kind") or "", value.get("apiVersion") or ""
     if required and not kind:
@@ -175,20 +182,20 @@ def _declared(info: Kinded, value: Any, required: bool) -> tuple[str, str]:
     return api_version or join_api_version(info.group, info.version), kind or info.kind
 
 
-def unreadable_kind(value: dict[str, Any]) -> str:
+def type_meta_error(value: dict[str, Any]) -> str:
     """Returns the error message if `apiVersion` or `kind` is not a string, otherwise ""."""
     for name in ("apiVersion", "kind"):
         given = value.get(name)
         if given is not None and not isinstance(given, str):
-            complaint = f"json: cannot unmarshal {json_word(given)} into Go struct field .{name} of type string"
+            complaint = f"json: cannot unmarshal {json_type_name(given)} into Go struct field .{name} of type string"
             return f"couldn't get version/kind; json parse error: {complaint}"
     return ""
 
 
-def _check_kind(info: Kinded, api_version: str, kind: str) -> None:
+def _check_kind(info: HasGroupVersionKind, api_version: str, kind: str) -> None:
     group, version = split_api_version(api_version)
     expected = join_api_version(info.group, info.version)
-    if kind == info.kind and (api_version == expected or (api_version, kind) in _ALSO_TAKEN):
+    if kind == info.kind and (api_version == expected or (api_version, kind) in _ACCEPTED_LEGACY_KINDS):
         return
     is_custom = isinstance(info, ResourceInfo) and info.custom is not None
     if api_version != expected and (is_custom or (kind == info.kind and type_of(group, version, kind) is not None)):
@@ -204,7 +211,7 @@ def _check_kind(info: Kinded, api_version: str, kind: str) -> None:
 
 
 def _typed(
-    info: Kinded, node: SchemaNode | None, value: Any, api_version: str, kind: str, findings: Findings
+    info: HasGroupVersionKind, node: SchemaNode | None, value: Any, api_version: str, kind: str, findings: DecodeReport
 ) -> dict[str, Any]:
     try:
         return _custom(info, value, findings) if node is None else node.decode(value or {}, None, findings)
@@ -214,7 +221,7 @@ def _typed(
         raise _cannot_be_handled(info, kind, split_api_version(api_version)[1], "exceeded max depth") from None
 
 
-def _custom(info: Kinded, value: dict[str, Any], findings: Findings) -> dict[str, Any]:
+def _custom(info: HasGroupVersionKind, value: dict[str, Any], findings: DecodeReport) -> dict[str, Any]:
     """Decodes an object without a built-in schema: its metadata is typed, and its CRD handles the rest."""
     obj = dict(value)
     metadata = obj.get("metadata")
@@ -225,22 +232,22 @@ def _custom(info: Kinded, value: dict[str, Any], findings: Findings) -> dict[str
     return obj
 
 
-def decode_metadata(metadata: Any, place: Place, findings: Findings) -> dict[str, Any]:
+def decode_metadata(metadata: Any, place: LinkedPath, findings: DecodeReport) -> dict[str, Any]:
     """Decodes the ObjectMeta of a custom resource or of a resource embedded in it. Raises DecodeError."""
     try:
         return object_meta().decode(metadata, place, findings)
-    except Mismatch as wrong:
-        message = f"json: cannot unmarshal {json_word(wrong.value)} into Go value of type {wrong.go_type}"
+    except TypeMismatchError as wrong:
+        message = f"json: cannot unmarshal {json_type_name(wrong.value)} into Go value of type {wrong.go_type}"
         raise DecodeError(message) from None
 
 
-def _cannot_be_handled(info: Kinded, kind: str, version: str, cause: str) -> StatusError:
+def _cannot_be_handled(info: HasGroupVersionKind, kind: str, version: str, cause: str) -> StatusError:
     if isinstance(info, _MetaKind):
         return bad_request(cause)
     return bad_request(f"{kind} in version {quote(version)} cannot be handled as a {info.kind}: {cause}")
 
 
-def _unrecognized(info: Kinded, cause: str) -> StatusError:
+def _unrecognized(info: HasGroupVersionKind, cause: str) -> StatusError:
     if isinstance(info, _MetaKind):
         return bad_request(cause)
     return bad_request(f"the object provided is unrecognized (must be of type {info.kind}): {cause}")

@@ -5,12 +5,12 @@ from typing import Final
 
 _DIGITS: Final = re.compile(r"[+-]?[0-9]+")
 #: Labels have at most 63 characters. Longer texts would cost time, and are out of range anyway.
-_LONGEST: Final = 64
+_MAX_LENGTH: Final = 64
 
 #: The largest number that fields of type int64 can have.
 MAX_INT64: Final = (1 << 63) - 1
 #: The first number that does not fit into 64 bits.
-BEYOND: Final = 1 << 64
+UINT64_LIMIT: Final = 1 << 64
 
 
 def fits_int64(value: int) -> bool:
@@ -20,15 +20,15 @@ def fits_int64(value: int) -> bool:
 
 def int64(text: str) -> int | None:
     """Parses a decimal int64; returns None for invalid syntax or overflow."""
-    if len(text) > _LONGEST or not _DIGITS.fullmatch(text):
+    if len(text) > _MAX_LENGTH or not _DIGITS.fullmatch(text):
         return None
     value = int(text)
     return value if fits_int64(value) else None
 
 
-def natural(text: str) -> int | None:
-    """Parses a string of ASCII digits, capped at `BEYOND`; returns None for any other string.
+def parse_unsigned(text: str) -> int | None:
+    """Parses a string of ASCII digits, capped at `UINT64_LIMIT`; returns None for any other string.
 
     `isdigit` alone is not enough: it accepts some strings that `int` rejects.
     """
-    return min(int(text.lstrip("0")[:21] or 0), BEYOND) if text.isascii() and text.isdigit() else None
+    return min(int(text.lstrip("0")[:21] or 0), UINT64_LIMIT) if text.isascii() and text.isdigit() else None

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from operator import eq, ge, gt, le, lt, ne
 from typing import Any
 
-from component_base.short_texts import cached_if_short
+from component_base.string_cache import cached_if_short
 
 Step = Callable[[list[Any]], list[Any]]
 

@@ -14,9 +14,9 @@ UpdateRule = Callable[[Obj, Obj], Errors]
 Change = Callable[[Obj, Obj, str], None]
 
 #: Metadata that clients set.
-BY_AUTHORS = ("labels", "annotations", "finalizers", "ownerReferences")
+USER_METADATA_FIELDS = ("labels", "annotations", "finalizers", "ownerReferences")
 #: Metadata that a write of the status resets for many kinds.
-RESET_BY_STATUS = ("deletionTimestamp", "generation", "selfLink", *BY_AUTHORS)
+RESET_BY_STATUS = ("deletionTimestamp", "generation", "selfLink", *USER_METADATA_FIELDS)
 #: All metadata but managedFields, which record the write.
 ALL_METADATA = (
     *RESET_BY_STATUS,

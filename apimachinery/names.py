@@ -7,8 +7,8 @@ import ipaddress
 import re
 from collections.abc import Callable
 
-from apimachinery.integers import natural
-from component_base.short_texts import cached_if_short
+from apimachinery.integers import parse_unsigned
+from component_base.string_cache import cached_if_short
 
 Check = Callable[[str], list[str]]
 LABEL = "[a-z0-9]([-a-z0-9]*[a-z0-9])?"
@@ -20,19 +20,19 @@ _subdomain_re = re.compile(SUBDOMAIN, re.ASCII)
 _uuid_re = re.compile("[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.ASCII)
 _port_characters_re = re.compile("[-a-z0-9]+", re.ASCII)
 
-_SUBDOMAIN_SENTENCE = (
+_SUBDOMAIN_MESSAGE = (
     "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', "
     "and must start and end with an alphanumeric character"
 )
-_KEY_SENTENCE = (
+_KEY_MESSAGE = (
     "must consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character"
 )
 
 EMPTY = "must be non-empty"
-IP_SENTENCE = "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"
+INVALID_IP_MESSAGE = "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"
 
 
-def regex_complaint(sentence: str, pattern: str, *examples: str) -> str:
+def regex_error(sentence: str, pattern: str, *examples: str) -> str:
     """Formats a validation message with examples and the regex, exactly like upstream (double space included)."""
     if not examples:
         return f"{sentence} (regex used for validation is '{pattern}')"
@@ -46,7 +46,7 @@ def _length(value: str) -> int:
 
 def _rule(pattern: str, sentence: str, *examples: str, limit: int = 0, unit: str = "characters") -> Check:
     """A check by a regular expression, and if `limit` is not 0 by length, which upstream counts in bytes."""
-    matches, complaint = re.compile(pattern, re.ASCII).fullmatch, regex_complaint(sentence, pattern, *examples)
+    matches, complaint = re.compile(pattern, re.ASCII).fullmatch, regex_error(sentence, pattern, *examples)
     too_long = f"must be no more than {limit} {unit}"
 
     def check(value: str) -> list[str]:
@@ -63,9 +63,9 @@ _label = _rule(
     *("my-name", "123-abc"),
     limit=63,
 )
-dns1123_subdomain = _rule(SUBDOMAIN, _SUBDOMAIN_SENTENCE, "example.com", limit=253)
-_key_prefix = _rule(SUBDOMAIN, _SUBDOMAIN_SENTENCE, "example.com", limit=253, unit="bytes")
-_key_name = _rule(_KEY, _KEY_SENTENCE, "MyName", "my.name", "123-abc", limit=63, unit="bytes")
+dns1123_subdomain = _rule(SUBDOMAIN, _SUBDOMAIN_MESSAGE, "example.com", limit=253)
+_key_prefix = _rule(SUBDOMAIN, _SUBDOMAIN_MESSAGE, "example.com", limit=253, unit="bytes")
+_key_name = _rule(_KEY, _KEY_MESSAGE, "MyName", "my.name", "123-abc", limit=63, unit="bytes")
 dns1123_subdomain_with_underscore = _rule(
     _LABEL_UNDERSCORE + r"(\." + _LABEL_UNDERSCORE + ")*",
     "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '_', '-' or '.', "
@@ -118,7 +118,7 @@ def qualified_name(value: str) -> list[str]:
     prefix, slash, name = value.rpartition("/")
     found: list[str] = []
     if "/" in prefix:
-        complaint = regex_complaint(_KEY_SENTENCE, _KEY, "MyName", "my.name", "123-abc")
+        complaint = regex_error(_KEY_MESSAGE, _KEY, "MyName", "my.name", "123-abc")
         optional = " with an optional DNS subdomain prefix and '/' (e.g. 'example.com/MyName')"
         return [f"a valid label key {complaint}{optional}"]
     if slash:
@@ -182,7 +182,7 @@ def uuid(value: str) -> list[str]:
     return [f"uid must be in RFC 4122 normalized form, {form}"]
 
 
-def masked(value: str) -> str:
+def mask_trailing_dash(value: str) -> str:
     """Prepares a generateName for its check: the generated suffix will replace a trailing dash.
 
     Upstream also removes the character before the dash. This changes the result in rare cases, so we do the same.
@@ -204,10 +204,10 @@ def _ip_address(value: str) -> tuple[str, ...]:
             parts = [int(part) for part in value.split(".")]
             if all(part <= 255 for part in parts):
                 return ("must not have leading 0s",)
-        return (IP_SENTENCE,)
+        return (INVALID_IP_MESSAGE,)
     if isinstance(address, ipaddress.IPv6Address):
         if address.scope_id is not None:
-            return (IP_SENTENCE,)
+            return (INVALID_IP_MESSAGE,)
         if address.ipv4_mapped is not None:
             return ("must not be an IPv4-mapped IPv6 address",)
     return ()
@@ -226,7 +226,11 @@ def cidr(value: str) -> list[str]:
     sentence = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"
     address, _, length = value.partition("/")
     complaints = ip_address(address)
-    if (bits := natural(length)) is None or bits > (128 if ":" in address else 32) or complaints == [IP_SENTENCE]:
+    if (
+        (bits := parse_unsigned(length)) is None
+        or bits > (128 if ":" in address else 32)
+        or complaints == [INVALID_IP_MESSAGE]
+    ):
         return [sentence]
     if complaints == ["must not have leading 0s"] or (len(length) > 1 and length.startswith("0")):
         return ["must not have leading 0s in IP or prefix length"]

@@ -5,11 +5,11 @@ from typing import Any
 from apimachinery import Obj
 from apimachinery.fields import Errors, Path, invalid
 
-_MOST = (1 << 31) - 1
+_MAX_REPLICAS = (1 << 31) - 1
 _GO_TYPES = {str: "string", bool: "bool", float: "float64", int: "int64", dict: "map[string]interface {}"}
 
 
-class WrongType(ValueError):
+class WrongTypeError(ValueError):
     """The value at the path is not of the expected type; the text is upstream's."""
 
 
@@ -22,7 +22,7 @@ class ScalePaths:
         self.selector: str = scale.get("labelSelectorPath") or ""
 
     def replicas(self, obj: Obj) -> int | None:
-        """Returns the value at specReplicasPath, or None if absent. Raises `WrongType`."""
+        """Returns the value at specReplicasPath, or None if absent. Raises `WrongTypeError`."""
         return at(obj, self.spec, int)
 
     def status_replicas(self, obj: Obj) -> int:
@@ -46,7 +46,7 @@ class ScalePaths:
         yield from _count(obj, self.status)
         try:
             self.selector_text(obj)
-        except WrongType as error:
+        except WrongTypeError as error:
             yield invalid(Path(self.selector), "", str(error))
 
 
@@ -55,7 +55,7 @@ def _names(path: str) -> list[str]:
 
 
 def at(obj: Obj, path: str, kind: type) -> Any:
-    """The value at a path of names, None if absent or below a null. Raises WrongType."""
+    """The value at a path of names, None if absent or below a null. Raises WrongTypeError."""
     value: Any = obj
     way = ""
     for name in _names(path):
@@ -69,19 +69,19 @@ def at(obj: Obj, path: str, kind: type) -> Any:
     return value
 
 
-def _wrong(way: str, value: Any, expected: str) -> WrongType:
+def _wrong(way: str, value: Any, expected: str) -> WrongTypeError:
     actual = "<nil>" if value is None else _GO_TYPES.get(type(value), "[]interface {}")
-    return WrongType(f"{way} accessor error: {value} is of the type {actual}, expected {expected}")
+    return WrongTypeError(f"{way} accessor error: {value} is of the type {actual}, expected {expected}")
 
 
 def _count(obj: Obj, path: str) -> Errors:
     place = Path(path)
     try:
         count = at(obj, path, int) or 0
-    except WrongType as error:
+    except WrongTypeError as error:
         return [invalid(place, 0, str(error))]
     if count < 0:
         return [invalid(place, count, "should be a non-negative integer")]
-    if count > _MOST:
-        return [invalid(place, count, f"should be less than or equal to {_MOST}")]
+    if count > _MAX_REPLICAS:
+        return [invalid(place, count, f"should be less than or equal to {_MAX_REPLICAS}")]
     return []

@@ -13,7 +13,7 @@ from msgspec import Struct
 #: Every node watches all others, so their reports would cost the square of their number. Other servers ignore it.
 NO_HEARTBEATS = {"skiff.dev/heartbeats": "false"}
 #: The only label and the only taint that they have then.
-ZONE, LEAVING = "topology.kubernetes.io/zone", "ToBeDeletedByClusterAutoscaler"
+ZONE, TO_BE_DELETED_TAINT = "topology.kubernetes.io/zone", "ToBeDeletedByClusterAutoscaler"
 
 
 class Metadata(Struct, gc=False):
@@ -22,16 +22,16 @@ class Metadata(Struct, gc=False):
     labels: dict[str, str] | None = None
 
 
-class Plain(Struct, gc=False):
+class MetadataView(Struct, gc=False):
     metadata: Metadata
 
 
-class WithSpec(Struct, gc=False):
+class SpecView(Struct, gc=False):
     metadata: Metadata
     spec: dict[str, Any] | None = None
 
 
-class WithStatus(Struct, gc=False):
+class StatusView(Struct, gc=False):
     metadata: Metadata
     status: dict[str, Any] | None = None
 
@@ -45,7 +45,7 @@ class Selectable:
     """The fields that field selectors support for a kind, and how to extract them."""
 
     #: The part of an object that has to be decoded for `read`.
-    view: type[Struct] = Plain
+    view: type[Struct] = MetadataView
     #: Returns the values by name, for every object the same names.
     read: Callable[[Any], dict[str, str]] = no_fields
     #: Other names that are accepted, with the field that each means.
@@ -72,16 +72,16 @@ def text(value: Any) -> str:
 def in_spec(**fields: Any) -> Selectable:
     """Declares fields of `spec` as selectable; each keyword gives a field's name and its value if absent."""
 
-    def read(view: WithSpec) -> dict[str, str]:
+    def read(view: SpecView) -> dict[str, str]:
         spec = view.spec or {}
         return {f"spec.{name}": text(spec.get(name, default)) for name, default in fields.items()}
 
-    return Selectable(WithSpec, read)
+    return Selectable(SpecView, read)
 
 
 def in_status(**fields: Any) -> Selectable:
-    def read(view: WithStatus) -> dict[str, str]:
+    def read(view: StatusView) -> dict[str, str]:
         status = view.status or {}
         return {f"status.{name}": text(status.get(name, default)) for name, default in fields.items()}
 
-    return Selectable(WithStatus, read)
+    return Selectable(StatusView, read)

@@ -17,23 +17,23 @@ from socket import socket
 from msgspec.structs import replace
 
 from apiserver import options, workers
-from apiserver.assembly import Assembly
+from apiserver.assembly import ServerComponents
 from apiserver.authn.options import client_ca_files
 from apiserver.workers import Worker
-from component_base import logs, vitals
+from component_base import event_loop_metrics, logs
 from component_base.clock import SystemClock
 from component_base.flags import fail
 from component_base.hosts import authority
 from component_base.linux import memory_file
 from component_base.polling import Polling, has_cpu_to_spare
 from component_base.tasks import first_of, run_service, run_until, spawn
-from serving import upstreams_flags
-from serving.host import HttpsServer
+from serving import component_flags
+from serving.http_server import HttpsServer
 
 #: How long clients with open watches get to leave before the process ends.
 STOP_SECONDS = 2.0
 #: The same for an additional worker that is scaled down, which may carry exec sessions. A second signal stops it.
-LEAVE_SECONDS = 4 * 3600.0
+WORKER_DRAIN_SECONDS = 4 * 3600.0
 
 
 async def serve(chosen: options.Options, worker: Worker, most: int, stop: asyncio.Event) -> int:
@@ -44,9 +44,9 @@ async def serve(chosen: options.Options, worker: Worker, most: int, stop: asynci
     clock = SystemClock()
     try:
         if chosen.values["check"]:
-            Assembly(chosen, clock)
+            ServerComponents(chosen, clock)
             return 0
-        assembly = Assembly(chosen, clock, worker)
+        assembly = ServerComponents(chosen, clock, worker)
     except (ValueError, OSError) as error:
         fail(options.PROGRAM, str(error))
     values, address = chosen.values, chosen.values["bind-address"]
@@ -59,15 +59,15 @@ async def serve(chosen: options.Options, worker: Worker, most: int, stop: asynci
         [Path(file) for file in client_ca_files(values)],
         clock=clock,
         any_certificate=True,
-        handshakes=upstreams_flags.handshakes(values),
-        streams=upstreams_flags.streams(values),
+        handshakes=component_flags.handshakes(values),
+        streams=component_flags.streams(values),
         by_name=options.certificates_by_name(values["tls-sni-cert-key"]),
         security="; ".join(values["strict-transport-security-directives"]),
         polling=Polling(clock.monotonic) if has_cpu_to_spare() else None,
     )
     server.state.leaving_chance = values["goaway-chance"]
-    background = [*assembly.start(), spawn(vitals.watch_loop(clock), "watch the event loop")]
-    vitals.watch_collector(clock)
+    background = [*assembly.start(), spawn(event_loop_metrics.watch_loop(clock), "watch the event loop")]
+    event_loop_metrics.watch_collector(clock)
     keeping = spawn(stop.wait(), "wait for the end")
     await run_until(stop, assembly.loaded())
     if not stop.is_set():
@@ -76,7 +76,7 @@ async def serve(chosen: options.Options, worker: Worker, most: int, stop: asynci
             await server.start(listener)
         except OSError as error:
             fail(options.PROGRAM, str(error))
-        answering = None if worker.is_alone else spawn(workers.answer_others(worker), "metrics for workers")
+        answering = None if worker.is_alone else spawn(workers.serve_worker_metrics(worker), "metrics for workers")
         spawn(assembly.bootstrap(server.port), "bootstrap")
         await first_of(stop.wait(), assembly.ready.wait())
         if not stop.is_set():
@@ -87,7 +87,7 @@ async def serve(chosen: options.Options, worker: Worker, most: int, stop: asynci
             if not worker.is_alone:
                 background.append(spawn(run_until(stop, workers.balance(worker, server.state)), "balance workers"))
             if worker.is_first and not worker.is_alone:
-                others = workers.Others(replace(worker, listener=listener.fileno()), most, clock)
+                others = workers.WorkerPool(replace(worker, listener=listener.fileno()), most, clock)
                 background.append(keeping := spawn(run_until(stop, others.keep()), "keep workers"))
         await stop.wait()
         if answering is not None:  # the next worker with this number may come before all of this one's clients are gone
@@ -96,7 +96,7 @@ async def serve(chosen: options.Options, worker: Worker, most: int, stop: asynci
         await clock.sleep(values["shutdown-delay-duration"])
         assembly.end_watches()
         leaves = not worker.is_first and os.getppid() == worker.parent
-        await server.stop(LEAVE_SECONDS if leaves else STOP_SECONDS)
+        await server.stop(WORKER_DRAIN_SECONDS if leaves else STOP_SECONDS)
         await asyncio.wait([keeping], timeout=STOP_SECONDS)
     for task in background:
         task.cancel()
@@ -110,7 +110,7 @@ def main() -> int:
     if not chosen.values["check"]:
         logs.setup("apiserver", chosen.values["v"], chosen.values["logging-format"])
     most = max(chosen.values["workers"], chosen.values["most-workers"] or len(os.sched_getaffinity(0)))
-    if (worker := workers.started_by_another()) is not None or most == 1:
+    if (worker := workers.worker_from_environment()) is not None or most == 1:
         return run_service(lambda stop: serve(chosen, worker or Worker(), most, stop))
     first = Worker(0, chosen.values["workers"], workers.open_mailboxes(most), memory_file())
     return run_service(lambda stop: serve(chosen, first, most, stop))

@@ -9,56 +9,56 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from apiserver import about, bootstrap, health
+from apiserver import bootstrap, health, zpages
 from apiserver.admission import options as admission
-from apiserver.admission.chain import Parts
-from apiserver.aggregation.parts import Aggregation
+from apiserver.admission.chain import PluginDependencies
+from apiserver.aggregation.layer import Aggregation
 from apiserver.authn import options as authn
+from apiserver.authn.cache import CachingAuthenticator
 from apiserver.authn.chain import RequestAuthenticator
 from apiserver.authn.credential_guard import CredentialGuard
-from apiserver.authn.remembered import RememberedIdentities
 from apiserver.authn.revocation import Revocations, UnrevokedTokens
 from apiserver.authz import modes
-from apiserver.authz.rbac import Aggregator
+from apiserver.authz.rbac import ClusterRoleAggregationController
 from apiserver.catalog import Catalog
-from apiserver.dashboard import front as dashboard
+from apiserver.dashboard import middleware as dashboard
 from apiserver.discovery.serve import Discovery
-from apiserver.encryption import keeper as encryption
-from apiserver.encryption.keeper import Encryption
+from apiserver.encryption import key_manager as encryption
+from apiserver.encryption.key_manager import EncryptionManager
 from apiserver.encryption.store import EncryptedStore
 from apiserver.extensions.conversion import Converter
-from apiserver.extensions.keeper import Keeper
-from apiserver.extensions.kinds import CustomKinds
-from apiserver.flowcontrol import dumps
-from apiserver.flowcontrol.parts import FlowControl
-from apiserver.health import ApiserverHealth, Check, PostStart, logs_are_written, ping
+from apiserver.extensions.crd_controller import CRDController
+from apiserver.extensions.crd_registry import CRDRegistry
+from apiserver.flowcontrol import debug_endpoints
+from apiserver.flowcontrol.wiring import FlowControl
+from apiserver.health import ApiserverHealth, Check, PostStartHooks, logs_are_written, ping
+from apiserver.identity_lease import IdentityLeaseController
+from apiserver.interfaces import Authorizer
 from apiserver.kubernetes_service import KubernetesService
+from apiserver.non_resource import NonResourceHandler
 from apiserver.openapi.serve import OpenApi
 from apiserver.options import Options
-from apiserver.ports import Authorizer
-from apiserver.presence import Presence
 from apiserver.proxy import options as proxy
 from apiserver.registry import metrics
 from apiserver.registry.admin_access import AdminAccess
 from apiserver.registry.objects import StoredObjects
-from apiserver.registry.services import ServiceSide
+from apiserver.registry.services import ServiceAllocators
 from apiserver.registry.writer import Writer
-from apiserver.repair.upkeep import Upkeep
+from apiserver.repair.controller import RepairController
 from apiserver.request import traffic
-from apiserver.request.exchange import Exchange
+from apiserver.request.exchange import HttpExchange
 from apiserver.server import ApiServer, RequestLimits
-from apiserver.shell import Shell
-from apiserver.storage import old_revisions
-from apiserver.storage.feed import Feed
+from apiserver.storage import compactor
+from apiserver.storage.compactor import run_compactor
 from apiserver.storage.listing import Lister
-from apiserver.storage.old_revisions import compact_for_ever
+from apiserver.storage.reflector import Reflector
 from apiserver.storage.store import ObjectStore
 from apiserver.tokens import options as tokens
-from apiserver.tokens.options import Tokens
-from apiserver.verbs.components import https_probe
-from apiserver.verbs.core import Core
+from apiserver.tokens.options import TokenEndpoints
+from apiserver.verbs.component_status import https_probe
+from apiserver.verbs.handler_context import HandlerContext
 from apiserver.webhooks.client import WebhookClient
-from apiserver.webhooks.services import ServiceResolver
+from apiserver.webhooks.service_resolver import ServiceResolver
 from apiserver.workers import Worker
 from component_base.clock import Clock
 from component_base.flags import Values
@@ -67,7 +67,7 @@ from component_base.metrics_text import publish
 from component_base.rng import Rng, system_rng
 from component_base.rpc import RpcError
 from component_base.tasks import spawn
-from kinds import writing
+from kinds import write_strategy
 from kinds.resources import RESOURCES, require
 from serving.version import VERSION
 
@@ -82,7 +82,7 @@ BOOTSTRAP_RETRY_SECONDS = 1.0
 CONTROLLER_MANAGER_PORT, SCHEDULER_PORT = 10257, 10259
 
 
-class Assembly:
+class ServerComponents:
     """All components of one apiserver. `app` is the ASGI app; `__main__.py` calls the methods in definition order."""
 
     def __init__(self, chosen: Options, clock: Clock, worker: Worker | None = None) -> None:
@@ -98,12 +98,12 @@ class Assembly:
         self._stopping = False
 
         # Objects
-        self._encryption = Encryption(values, clock)
+        self._encryption = EncryptionManager(values, clock)
         self._etcd = EncryptedStore(values["etcd-servers"], chosen.etcd_tls, clock, self._encryption)
         self._registry = Registry(self._etcd, chosen, clock, rng)
         catalog, feed, objects = self._registry.catalog, self._registry.feed, self._registry.objects
         self._kubernetes = KubernetesService(objects, self._etcd, chosen, clock)
-        self._upkeep = Upkeep(objects, self._registry.services, clock, socket.gethostname())
+        self._upkeep = RepairController(objects, self._registry.services, clock, socket.gethostname())
 
         # Authentication and authorisation
         self._issuers = authn.issuers(values, clock)
@@ -114,15 +114,15 @@ class Assembly:
         # Admission. The writer gets it last, since admission reads objects through the registry.
         services = ServiceResolver(objects, rng)
         self._webhooks = WebhookClient(services)
-        parts = Parts(values, objects, authorizer, clock, rng, catalog, self._webhooks)
+        parts = PluginDependencies(values, objects, authorizer, clock, rng, catalog, self._webhooks)
         admitting = admission.build(parts, authorizer.rbac)
         self._registry.writer.admission = self._admitting = admitting
 
         # Verbs for resources
         external = authority(values["external-hostname"] or chosen.address, chosen.port)
         signed = tokens.build(values, objects, authenticator, authorizer, clock, external, rng, admitting)
-        kinds = CustomKinds(feed, catalog, Converter(self._webhooks))
-        self._keeper = Keeper(feed, objects, self._registry.writer, kinds, clock)
+        kinds = CRDRegistry(feed, catalog, Converter(self._webhooks))
+        self._keeper = CRDController(feed, objects, self._registry.writer, kinds, clock)
         self._proxies = proxy.build(values, objects, rng)
         self._health = self._checks()
         core = self._core(signed, authorizer, rng)
@@ -131,10 +131,10 @@ class Assembly:
         self._aggregation = Aggregation(values, objects, catalog, services, clock)
         discovery = Discovery(catalog, external, self._aggregation.discovery)
         openapi = OpenApi(catalog, VERSION["gitVersion"], self._aggregation.openapi)
-        self._post_start = PostStart(self._aggregation.registered, openapi.check)
-        live = {traffic.PATH: core.traffic.answer, old_revisions.PATH: self._revisions, **about.pages(values, clock)}
+        self._post_start = PostStartHooks(self._aggregation.registered, openapi.check)
+        live = {traffic.PATH: core.traffic.answer, compactor.PATH: self._revisions, **zpages.pages(values, clock)}
         directory = Path(values["log-dir"])
-        shell = Shell(discovery, openapi, self._health, signed.documents, directory, self._worker, live)
+        shell = NonResourceHandler(discovery, openapi, self._health, signed.documents, directory, self._worker, live)
 
         # The server, which limits and checks every request first
         reads, writes = self._part("max-requests-inflight"), self._part("max-mutating-requests-inflight")
@@ -144,12 +144,12 @@ class Assembly:
         server = self._audited(values)
         proxied = authn.header_names(values)
         names = (*proxied.username, *proxied.uid, *proxied.group)
-        remembered = RememberedIdentities(authenticator, clock, names, proxied.extra_prefix)
+        remembered = CachingAuthenticator(authenticator, clock, names, proxied.extra_prefix)
         elsewhere, gate = self._aggregation.elsewhere, self._flows.gate
-        live |= dumps.pages(gate) if gate else {}
+        live |= debug_endpoints.pages(gate) if gate else {}
         api = server(core, remembered, authorizer, shell, limits, elsewhere, gate, revocations)
         publish(partial(api.in_flight.families, clock.monotonic))
-        self.app = dashboard.Front(api)
+        self.app = dashboard.DashboardMiddleware(api)
 
     def _follow_revocations(self, authenticator: RequestAuthenticator) -> Revocations:
         revocations = Revocations()
@@ -160,9 +160,9 @@ class Assembly:
         self._authorizer.guard = guard.denial
         return revocations
 
-    def _core(self, signed: Tokens, authorizer: Authorizer, rng: Rng) -> Core:
+    def _core(self, signed: TokenEndpoints, authorizer: Authorizer, rng: Rng) -> HandlerContext:
         registry, connectors, key = self._registry, self._proxies.connectors, ("services", "proxy")
-        return Core(
+        return HandlerContext(
             registry.catalog,
             registry.feed,
             Lister(self._etcd, registry.feed),
@@ -170,7 +170,7 @@ class Assembly:
             authorizer,
             self._clock,
             rng,
-            traffic.Traffic(self._clock, registry.feed.times),
+            traffic.TrafficRecorder(self._clock, registry.feed.times),
             answerers=dict(signed.answerers),
             connectors=connectors | {key: dashboard.at_service(connectors[key], registry.objects)},
             components={
@@ -181,8 +181,8 @@ class Assembly:
             min_request_timeout=self._chosen.values["min-request-timeout"],
         )
 
-    async def _revisions(self, exchange: Exchange) -> None:
-        await exchange.answer_object(200, {"marks": await old_revisions.marks(self._etcd, self._clock.now())})
+    async def _revisions(self, exchange: HttpExchange) -> None:
+        await exchange.answer_object(200, {"marks": await compactor.revision_timeline(self._etcd, self._clock.now())})
 
     def _audited(self, values: Values) -> Callable[..., ApiServer]:
         """The server class; with an audit log if there is a policy for one."""
@@ -234,16 +234,16 @@ class Assembly:
             running.append(spawn(self._issuers.run(), "follow the issuers of tokens"))
         if self._authorizer.configured is not None:
             running.append(spawn(self._authorizer.configured.run(), "follow the authorizers"))
-        running.append(spawn(Aggregator(registry.objects, self._clock).run(), "aggregate roles"))
+        running.append(spawn(ClusterRoleAggregationController(registry.objects, self._clock).run(), "aggregate roles"))
         running += self._aggregation.start(self._worker.is_first)
         running += self._flows.start(self.ready, self._worker.is_first)
         running.append(spawn(self._keeper.run(), "keep CustomResourceDefinitions"))
         if self._worker.is_first and (interval := self._chosen.values["etcd-compaction-interval"]):
-            running.append(spawn(compact_for_ever(self._etcd, self._clock, interval), "compact the store"))
+            running.append(spawn(run_compactor(self._etcd, self._clock, interval), "compact the store"))
         if self._worker.is_first:
-            keeping = bootstrap.keep(self._chosen.values, registry.objects, self._clock)
+            keeping = bootstrap.resync_forever(self._chosen.values, registry.objects, self._clock)
             running.append(spawn(keeping, "keep the cluster's own objects"))
-            presence = Presence(registry.objects, self._clock, socket.gethostname())
+            presence = IdentityLeaseController(registry.objects, self._clock, socket.gethostname())
             running.append(spawn(_after(self.ready, presence.keep()), "keep this apiserver's Lease"))
             # This may free the address of the Service kubernetes, for which the start waits.
             checked = self._post_start.steps[health.ADDRESSES]
@@ -268,7 +268,7 @@ class Assembly:
                 await bootstrap.run(self._chosen.values, self._registry.objects, are_there)
                 done[health.OBJECTS].set()
                 if self._worker.is_first:
-                    await self._upkeep.mend_ports()
+                    await self._upkeep.repair_ports()
                 done[health.ADDRESSES].set()
                 if self._worker.is_first:
                     await self._kubernetes.publish(port)
@@ -314,9 +314,9 @@ class Registry:
     """
 
     def __init__(self, etcd: EncryptedStore, chosen: Options, clock: Clock, rng: Rng) -> None:
-        writing.switched_on.update(name for name, is_on in chosen.values["feature-gates"].items() if is_on)
+        write_strategy.switched_on.update(name for name, is_on in chosen.values["feature-gates"].items() if is_on)
         self.catalog = Catalog(chosen.resources)
-        self.feed = Feed(etcd, clock)
+        self.feed = Reflector(etcd, clock)
         for info in (*RESOURCES, *chosen.resources):  # some are needed here even if no client may ask for them
             if info.is_stored:
                 self.feed.cache(info)
@@ -324,7 +324,7 @@ class Registry:
         store = ObjectStore(etcd, clock, self.feed.times)
         self.writer = Writer(self.feed, store, clock, rng, int(chosen.values["event-ttl"]))
         self.objects = StoredObjects(self.feed, self.writer, clock)
-        self.services = ServiceSide(self.objects, store, chosen.service_ranges, chosen.node_ports, rng)
+        self.services = ServiceAllocators(self.objects, store, chosen.service_ranges, chosen.node_ports, rng)
         self.writer.sides["services"] = self.services
         for plural in ("resourceclaims", "resourceclaimtemplates"):
             self.writer.sides[f"{plural}.resource.k8s.io"] = AdminAccess(self.objects, plural)

@@ -14,11 +14,11 @@ from apiserver.audit import backends
 from apiserver.audit.options import Auditing
 from apiserver.audit.policy import COMPLETE, LEVEL_NAMES, PANIC, RECEIVED, STARTED, Level
 from apiserver.audit.record import NO_STATUS, AuditRecord, head_of
-from apiserver.ports import ANONYMOUS, AccessDecision, Receive, Scope, Send, User
-from apiserver.request.exchange import Exchange, Header
-from apiserver.request.head import JSON, PROTOBUF, uri_of
+from apiserver.interfaces import ANONYMOUS, AccessDecision, Receive, Scope, Send, User
+from apiserver.request.exchange import Header, HttpExchange
+from apiserver.request.request_info import JSON, PROTOBUF, uri_of
 from apiserver.server import ApiServer
-from apiserver.verbs.core import attributes_of
+from apiserver.verbs.handler_context import attributes_of
 from component_base.rng import uuid4
 from component_base.rpc import RpcError
 
@@ -26,8 +26,8 @@ DECISION, REASON = "authorization.k8s.io/decision", "authorization.k8s.io/reason
 _NOT_STORED = "failed to store audit event"
 
 
-class AuditedExchange(Exchange):
-    """An `Exchange` that records its response for auditing.
+class AuditedExchange(HttpExchange):
+    """An `HttpExchange` that records its response for auditing.
 
     `record` is None before authentication, and stays None if the policy does not audit the request.
     """
@@ -67,11 +67,11 @@ class AuditedExchange(Exchange):
 
     def note_object(self, obj: Obj) -> None:
         if self.record is not None:
-            self.record.asked_object(obj)
+            self.record.record_request_object(obj)
 
     def note_patch(self, body: bytes) -> None:
         if self.record is not None:
-            self.record.asked_patch(body)
+            self.record.record_request_patch(body)
 
     async def answer_object(self, status: int, obj: Any, extra: Iterable[Header] = ()) -> None:
         if self.record is not None and obj.get("kind") == "Status" and obj.get("apiVersion") == "v1":
@@ -81,11 +81,11 @@ class AuditedExchange(Exchange):
 
     async def answer_json(self, status: int, data: bytes, extra: Iterable[Header] = ()) -> None:
         if self.record is not None:
-            self.record.answered_object(data)
+            self.record.record_response_object(data)
         await super().answer_json(status, data, extra)
 
     async def answer_parts(self, status: int, pieces: Iterator[bytes], size: int | None = None) -> None:
-        if self.record is not None and self.record.wants_answer:
+        if self.record is not None and self.record.needs_response_body:
             await self.answer_json(status, b"".join(pieces))
         else:
             await super().answer_parts(status, pieces, size)
@@ -94,8 +94,10 @@ class AuditedExchange(Exchange):
         self, status: int, body: bytes, content_type: str = JSON, extra: Iterable[Header] = (), compress: bool = True
     ) -> None:
         record = self.record
-        if record is not None and content_type == PROTOBUF and record.wants_answer:  # lists are never made from JSON
-            record.answered_object(orjson.dumps(protobuf.decode(body)))
+        if (
+            record is not None and content_type == PROTOBUF and record.needs_response_body
+        ):  # lists are never made from JSON
+            record.record_response_object(orjson.dumps(protobuf.decode(body)))
         await super().answer(status, body, content_type, extra, compress)
 
 
@@ -125,7 +127,7 @@ class AuditedServer(ApiServer):
         finally:
             _finish(exchange)
 
-    async def _proven(self, exchange: Exchange) -> User:
+    async def _proven(self, exchange: HttpExchange) -> User:
         assert isinstance(exchange, AuditedExchange)
         try:
             user = await super()._proven(exchange)
@@ -155,21 +157,21 @@ class AuditedServer(ApiServer):
         kept = [backend.take(event) for backend in self._auditing.backends]
         return all(kept)
 
-    async def _who(self, exchange: Exchange) -> User:
+    async def _who(self, exchange: HttpExchange) -> User:
         assert isinstance(exchange, AuditedExchange)
         user = await super()._who(exchange)
         if (record := exchange.record) is not None and user is not record.user:
             record.impersonated, record.constraint = user, exchange.constraint
         return user
 
-    async def _verdict(self, user: User, exchange: Exchange) -> tuple[AccessDecision, str]:
+    async def _verdict(self, user: User, exchange: HttpExchange) -> tuple[AccessDecision, str]:
         annotations = exchange.annotations
         annotations[REASON] = "internal error"
         verdict, annotations[REASON] = await super()._verdict(user, exchange)
         annotations[DECISION] = "allow" if verdict is AccessDecision.ALLOW else "forbid"
         return verdict, annotations[REASON]
 
-    async def _fail(self, exchange: Exchange, error: Exception) -> None:
+    async def _fail(self, exchange: HttpExchange, error: Exception) -> None:
         await super()._fail(exchange, error)
         assert isinstance(exchange, AuditedExchange)
         # Other exceptions are bugs of ours.

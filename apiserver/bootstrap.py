@@ -16,12 +16,12 @@ from apimachinery.errors import StatusError, tolerate
 from apiserver.authz.rbac import rbac_resource
 from apiserver.authz.roles.cluster import CLUSTER_ROLES
 from apiserver.flowcontrol.configuration import info as flow_control
-from apiserver.flowcontrol.keeping import wanted_objects
-from apiserver.ports import Objects
+from apiserver.flowcontrol.controller import bootstrap_objects
+from apiserver.interfaces import Objects
 from component_base.clock import Clock
 from component_base.flags import Values
 from component_base.tasks import all_of, for_each
-from kinds.rbac.reconciling import binds_another_role, merged
+from kinds.rbac.reconciliation import binds_another_role, merged
 from kinds.resources import require
 
 log = logging.getLogger(__name__)
@@ -38,9 +38,9 @@ PRIORITY_CLASSES = (
         "Used for system critical pods that must run in the cluster, but can be moved to another node if necessary.",
     ),
 )
-TRUST = ("kube-system", "extension-apiserver-authentication")
-KEEP_SECONDS = 20.0
-AT_ONCE = 32  # roles in flight: enough to share fdatasyncs, few enough to leave room for early clients
+AUTHENTICATION_CONFIG_MAP = ("kube-system", "extension-apiserver-authentication")
+RESYNC_SECONDS = 20.0
+CONCURRENCY = 32  # roles in flight: enough to share fdatasyncs, few enough to leave room for early clients
 
 
 async def run(values: Values, objects: Objects, are_there: bool = False) -> None:
@@ -54,8 +54,8 @@ async def run(values: Values, objects: Objects, are_there: bool = False) -> None
     if not are_there:
         await asyncio.gather(*(objects.ensure(require("v1", "namespaces"), namespace(name)) for name in NAMESPACES))
         await all_of(
-            for_each(_roles(), partial(reconcile, objects), AT_ONCE),
-            *(objects.ensure(flow_control(plural), obj) for plural, obj in wanted_objects()),
+            for_each(_roles(), partial(reconcile, objects), CONCURRENCY),
+            *(objects.ensure(flow_control(plural), obj) for plural, obj in bootstrap_objects()),
             *(ensure_priority_class(objects, *entry) for entry in PRIORITY_CLASSES),
         )
     await _publish_trust(values, objects)
@@ -66,7 +66,7 @@ async def _publish_trust(values: Values, objects: Objects) -> None:
     trust = await asyncio.to_thread(trust_data, values)
     if not trust:
         return
-    info, (kube_system, name) = require("v1", "configmaps"), TRUST
+    info, (kube_system, name) = require("v1", "configmaps"), AUTHENTICATION_CONFIG_MAP
     obj: Obj = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": kube_system}}
     await objects.ensure(info, {**obj, "data": trust})
     if _with_trust(objects.get(info, kube_system, name) or {}, trust) is not None:
@@ -81,10 +81,10 @@ def _roles() -> list[Obj]:
     return [role.as_object() for role in roles] + [binding.as_object() for binding in namespaces.BINDINGS]
 
 
-async def keep(values: Values, objects: Objects, clock: Clock) -> None:
+async def resync_forever(values: Values, objects: Objects, clock: Clock) -> None:
     """Periodically recreates deleted system namespaces and publishes new client CAs. Runs forever."""
     while True:
-        await clock.sleep(KEEP_SECONDS)
+        await clock.sleep(RESYNC_SECONDS)
         try:
             for name in NAMESPACES:
                 await objects.ensure(require("v1", "namespaces"), namespace(name))

@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from apimachinery import fields
-from apiserver.request.exchange import TEXT, Exchange
-from component_base import indicators
+from apiserver.request.exchange import TEXT, HttpExchange
+from component_base import sli_metrics
 
 log = logging.getLogger(__name__)
 
@@ -29,7 +29,7 @@ class ApiserverHealth:
     ready_only: set[str] = field(default_factory=set)
     not_live: set[str] = field(default_factory=set)
 
-    async def __call__(self, exchange: Exchange) -> bool:
+    async def __call__(self, exchange: HttpExchange) -> bool:
         """Serves `/readyz` and the like, whole or for one check by name; returns whether the path was one of these."""
         kind, _, name = exchange.path.strip("/").partition("/")
         if kind not in KINDS:
@@ -41,14 +41,14 @@ class ApiserverHealth:
             problem = await self._ask(kind, name)
             well, shown = not problem, f"internal server error: {problem}\n" if problem else "ok"
         else:
-            await exchange.answer_no_page()
+            await exchange.respond_not_found()
             return True
         await exchange.answer(200 if well else 500, shown.encode(), TEXT, [(b"x-content-type-options", b"nosniff")])
         return True
 
     async def _ask(self, kind: str, name: str) -> str:
         problem = await self.checks[name]()
-        indicators.note(kind, name, not problem)
+        sli_metrics.note(kind, name, not problem)
         return problem
 
     async def report(self, kind: str, excluded: set[str]) -> tuple[bool, str]:
@@ -118,7 +118,7 @@ STEPS = {
 FIRST_WORKERS = frozenset((SERVICE, REGISTERED))
 
 
-class PostStart:
+class PostStartHooks:
     """Provides upstream's `poststarthook/*` health checks, backed by startup steps and background tasks."""
 
     def __init__(self, registered: asyncio.Event, openapi: Check) -> None:

@@ -15,8 +15,8 @@ from functools import partial
 from apimachinery import Obj
 from apimachinery.conditions import condition
 from apimachinery.errors import StatusError
+from apiserver.interfaces import Objects
 from apiserver.options import Options
-from apiserver.ports import Objects
 from apiserver.registry.cluster_ips import DEFAULT
 from apiserver.registry.metadata import with_changed_condition
 from apiserver.registry.objects import StoredObjects
@@ -41,7 +41,7 @@ class KubernetesService:
         self._etcd = etcd
         self._address = chosen.address
         self._ranges = chosen.service_ranges
-        self._range = DefaultRange(objects, [str(one) for one in chosen.service_ranges], clock)
+        self._range = DefaultServiceCIDRController(objects, [str(one) for one in chosen.service_ranges], clock)
         loopback = ipaddress.ip_address(chosen.address).is_loopback
         #: Endpoints must not have loopback addresses, which would mean a different machine to every client.
         self._keeps = chosen.values["endpoint-reconciler-type"] != "none" and not loopback
@@ -166,7 +166,7 @@ RETRY_SECONDS = 5.0
 _RANGES = require("networking.k8s.io/v1", "servicecidrs")
 
 
-class DefaultRange:
+class DefaultServiceCIDRController:
     """Maintains the default ServiceCIDR from `--service-cluster-ip-range`, which has at most one CIDR per IP family."""
 
     def __init__(self, objects: Objects, wanted: Sequence[str], clock: Clock) -> None:
@@ -179,10 +179,10 @@ class DefaultRange:
     async def ensure(self) -> None:
         """Creates the default ServiceCIDR, or adds a secondary CIDR that the flag has gained, and marks it Ready."""
         await self._objects.ensure(_RANGES, {"metadata": {"name": DEFAULT}, "spec": {"cidrs": self._wanted}})
-        await self._objects.update(_RANGES, "", DEFAULT, partial(with_second_range, wanted=self._wanted))
+        await self._objects.update(_RANGES, "", DEFAULT, partial(with_secondary_cidr, wanted=self._wanted))
         ready = partial(with_ready, wanted=self._wanted, now=self._clock.now())
         found = await self._objects.update_raw(_RANGES, "", DEFAULT, ready)
-        problem = contradiction(found, self._wanted)
+        problem = service_cidr_problem(found, self._wanted)
         if problem and problem != self._told:
             log.warning("the ServiceCIDR %s: %s", DEFAULT, problem)
         self._told = problem
@@ -207,7 +207,7 @@ class DefaultRange:
                 await self._clock.sleep(RETRY_SECONDS)
 
 
-def contradiction(service_range: Obj, wanted: Sequence[str]) -> str:
+def service_cidr_problem(service_range: Obj, wanted: Sequence[str]) -> str:
     """Returns a message if the ServiceCIDR differs from the flag or is not ready, otherwise ""."""
     if service_range["metadata"].get("deletionTimestamp"):
         return ""
@@ -218,7 +218,7 @@ def contradiction(service_range: Obj, wanted: Sequence[str]) -> str:
     return next((one.get("message") or "not ready" for one in conditions if one.get("status") == "False"), "")
 
 
-def with_second_range(service_range: Obj, wanted: list[str]) -> Obj | None:
+def with_secondary_cidr(service_range: Obj, wanted: list[str]) -> Obj | None:
     """Returns the ServiceCIDR upgraded to dual-stack, or None unless the flag adds a second IP family."""
     if len(wanted) != 2 or service_range["spec"]["cidrs"] != wanted[:1]:
         return None

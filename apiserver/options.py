@@ -8,18 +8,18 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from apimachinery.resources import ResourceInfo
-from apiserver import accepted_flags
+from apiserver import ignored_flags
 from apiserver.admission import options as admission
 from apiserver.audit import flags as audit
 from apiserver.authn import options as authn
 from apiserver.authz import modes
-from apiserver.encryption import keeper as encryption
+from apiserver.encryption import key_manager as encryption
 from apiserver.proxy import options as proxy
 from apiserver.tokens import options as tokens
 from component_base.flags import Flag, FlagSet, Values, fail
 from component_base.hosts import outward_address
 from component_base.rpc import ClientTls
-from kinds import switches
+from kinds import runtime_config
 
 PROGRAM = "apiserver"
 
@@ -53,7 +53,7 @@ def declare() -> FlagSet:
     flags.choice("endpoint-reconciler-type", "lease", kinds, "how the kubernetes Service's endpoints are kept")
     what = "what is served: api/all, api/beta, GROUP/VERSION or GROUP/VERSION/RESOURCE"
     flags.switches("runtime-config", what, alone="true")
-    accepted_flags.declare(flags)
+    ignored_flags.declare(flags)
     return flags
 
 
@@ -99,7 +99,7 @@ class Options:
 def parse(arguments: list[str] | None = None) -> Options:
     """Parses and validates the command line. Exits with a one-line message if a flag is invalid."""
     values = declare().parse(arguments)
-    for sentence in accepted_flags.without_effect(values):
+    for sentence in ignored_flags.without_effect(values):
         print(f"{PROGRAM}: {sentence}", file=sys.stderr)
     if values["etcd-prefix"].strip("/") != "registry":
         fail(PROGRAM, "--etcd-prefix: only /registry is supported")
@@ -120,8 +120,8 @@ def parse(arguments: list[str] | None = None) -> Options:
             fail(PROGRAM, f"--{name} is required: --tls-cert-file and --tls-private-key-file belong together")
         if values[name] and not Path(values[name]).is_file():
             fail(PROGRAM, f"--{name}: {values[name]} does not exist or is no file")
-    resources = switches.served(values["runtime-config"])
-    known = {name for info in resources for name in switches.names(info)}
+    resources = runtime_config.served(values["runtime-config"])
+    known = {name for info in resources for name in runtime_config.names(info)}
     for name, is_on in values["runtime-config"].items():
         if is_on and name.removeprefix("api/") not in known:
             print(f"{PROGRAM}: --runtime-config: {name} is not served", file=sys.stderr)

@@ -1,6 +1,6 @@
 """The handler chain of every request: timeout, authentication, flow control, authorization, dispatch and logging.
 
-This is a plain ASGI application. Non-resource requests (health, version, metrics, discovery) go to `shell.py`.
+This is a plain ASGI application. Non-resource requests (health, version, metrics, discovery) go to `non_resource.py`.
 """
 
 import asyncio
@@ -13,28 +13,28 @@ from typing import Any
 from msgspec import Struct
 
 from apimachinery import errors, fields
-from apiserver.authn import remembered
+from apiserver.authn import cache
 from apiserver.authn.impersonation import impersonate
 from apiserver.authn.revocation import Revocations
 from apiserver.authz.denial import forbidden
-from apiserver.flowcontrol.gate import Busy, Gate, InFlight
-from apiserver.ports import (
+from apiserver.flowcontrol.limiter import ApfLimiter, InFlightRequests, TooManyRequestsError
+from apiserver.interfaces import (
     ANONYMOUS,
     AccessDecision,
     Authenticator,
-    AuthorizationFailed,
     Authorizer,
+    AuthorizerError,
     Receive,
     Scope,
     Send,
     User,
 )
-from apiserver.request import body, queries
+from apiserver.request import body, query_parameters
 from apiserver.request import metrics as request_metrics
-from apiserver.request.exchange import TEXT, Exchange
-from apiserver.request.head import uri_of
+from apiserver.request.exchange import TEXT, HttpExchange
+from apiserver.request.request_info import uri_of
 from apiserver.verbs import dispatch
-from apiserver.verbs.core import Core, attributes_of
+from apiserver.verbs.handler_context import HandlerContext, attributes_of
 from component_base.deadlines import Deadlines
 from serving.protocol import mark_authenticated
 
@@ -51,7 +51,7 @@ _ALWAYS_OPEN = frozenset(("/healthz", "/livez", "/readyz"))
 
 
 #: Returns the proxy handler if an extension API server serves the request, otherwise None.
-Elsewhere = Callable[[Exchange], Callable[[Exchange], Awaitable[None]] | None]
+AggregationRouter = Callable[[HttpExchange], Callable[[HttpExchange], Awaitable[None]] | None]
 
 
 class RequestLimits(Struct, frozen=True):
@@ -64,25 +64,25 @@ class RequestLimits(Struct, frozen=True):
 class ApiServer:
     """The apiserver's ASGI application. Without `gate` (APF), only the max-in-flight limits apply."""
 
-    core: Core
+    core: HandlerContext
     authenticator: Authenticator
     authorizer: Authorizer
-    shell: Callable[[Exchange], Awaitable[None]]
+    shell: Callable[[HttpExchange], Awaitable[None]]
     limits: RequestLimits
-    elsewhere: Elsewhere | None = None
-    gate: Gate | None = None
+    elsewhere: AggregationRouter | None = None
+    gate: ApfLimiter | None = None
     revocations: Revocations = field(default_factory=Revocations)
 
     def __post_init__(self) -> None:
-        self.in_flight = InFlight(self.limits.reads, self.limits.writes)
+        self.in_flight = InFlightRequests(self.limits.reads, self.limits.writes)
         self._deadlines = Deadlines(self.limits.seconds, self._stop_late)
         self._late: set[asyncio.Task[Any]] = set()
         self._silent_until = 0.0
 
     def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
-        return self.answer(Exchange(scope, receive, send))
+        return self.answer(HttpExchange(scope, receive, send))
 
-    async def answer(self, exchange: Exchange) -> None:
+    async def answer(self, exchange: HttpExchange) -> None:
         """Handles one request within its timeout, turns any error into a response, and records metrics."""
         started = self.core.clock.monotonic()
         task = None if exchange.target.is_long else asyncio.current_task()
@@ -90,7 +90,7 @@ class ApiServer:
         try:
             try:
                 if task is not None:
-                    seconds = queries.time_limit(exchange) if "timeout" in exchange.query else 0
+                    seconds = query_parameters.time_limit(exchange) if "timeout" in exchange.query else 0
                     if 0 < seconds < self.limits.seconds:  # the client's own limit is shorter than the server's
                         timer = asyncio.get_running_loop().call_later(seconds, self._stop_late, task)
                     else:
@@ -111,11 +111,11 @@ class ApiServer:
                 raise
             request_metrics.terminated(exchange, 504)
             await self._fail(exchange, TimeoutError())
-        except Busy as busy:
+        except TooManyRequestsError as busy:
             request_metrics.terminated(exchange, 429)
             headers = [(b"retry-after", b"%d" % busy.retry_after), (b"x-content-type-options", b"nosniff")]
             await exchange.answer(429, BUSY_TEXT, TEXT, headers)
-        except AuthorizationFailed as failed:
+        except AuthorizerError as failed:
             text = f"Internal Server Error: {fields.quote(uri_of(exchange.scope))}: {failed.message}\n"
             await exchange.answer(500, text.encode(), TEXT, [(b"x-content-type-options", b"nosniff")])
         except Exception as error:  # noqa: BLE001 - the last place: whatever it is becomes an answer and a log line
@@ -126,7 +126,7 @@ class ApiServer:
         self._late.add(task)
         task.cancel()
 
-    async def _handle(self, exchange: Exchange) -> None:
+    async def _handle(self, exchange: HttpExchange) -> None:
         exchange.user = await self._who(exchange)
         target, gate, in_flight, sink = exchange.target, self.gate, self.in_flight, exchange.sink
 
@@ -166,7 +166,7 @@ class ApiServer:
             if gate is not None and ticket is not None:
                 gate.leave(flow, ticket)
 
-    async def _permit(self, exchange: Exchange) -> None:
+    async def _permit(self, exchange: HttpExchange) -> None:
         """Raises StatusError 403 if the user may not make the request."""
         target = exchange.target
         if not target.resource:
@@ -176,14 +176,14 @@ class ApiServer:
                 return
         verdict, reason = await self._verdict(exchange.user, exchange)
         if verdict is not AccessDecision.ALLOW:
-            remembered.verdicts.add("denied" if verdict is AccessDecision.DENY else "no-opinion")
+            cache.verdicts.add("denied" if verdict is AccessDecision.DENY else "no-opinion")
             raise forbidden(attributes_of(exchange.user, exchange), reason)
-        remembered.verdicts.add("allowed")
+        cache.verdicts.add("allowed")
         # By default, anonymous clients may only get cluster-info. Where they were granted more, it has to work.
         if exchange.user is ANONYMOUS and target.resource and (target.verb != "get" or target.is_long):
             mark_authenticated(exchange.scope)
 
-    async def _who(self, exchange: Exchange) -> User:
+    async def _who(self, exchange: HttpExchange) -> User:
         """The user as whom the request is carried out, after impersonation."""
         user = await self._proven(exchange)
         if exchange.request_head.impersonates:
@@ -191,7 +191,7 @@ class ApiServer:
             user, exchange.constraint = await impersonate(attributes, exchange.headers, self.authorizer)
         return user
 
-    async def _proven(self, exchange: Exchange) -> User:
+    async def _proven(self, exchange: HttpExchange) -> User:
         """The authenticated user who sent the request. Raises StatusError 401."""
         user = await self.authenticator.authenticate(exchange.request_head.credentials)
         if user is None:
@@ -201,16 +201,16 @@ class ApiServer:
             self.revocations.streams[asyncio.current_task()] = user
         if user is not ANONYMOUS:
             mark_authenticated(exchange.scope)
-        remembered.recognised(user.name)
+        cache.count_authenticated(user.name)
         return user
 
-    async def _verdict(self, user: User, exchange: Exchange) -> tuple[AccessDecision, str]:
+    async def _verdict(self, user: User, exchange: HttpExchange) -> tuple[AccessDecision, str]:
         if MASTERS in user.groups:
             return AccessDecision.ALLOW, ""
         return await self.authorizer.authorize(attributes_of(user, exchange))
 
-    async def _fail(self, exchange: Exchange, error: Exception) -> None:
-        status = dispatch.explained(error, f"{exchange.method} {exchange.path}")
+    async def _fail(self, exchange: HttpExchange, error: Exception) -> None:
+        status = dispatch.to_status_error(error, f"{exchange.method} {exchange.path}")
         if exchange.started:
             log.debug("%s %s ended after its answer had begun: %s", exchange.method, exchange.path, status.message)
             return
@@ -219,7 +219,7 @@ class ApiServer:
         except (OSError, RuntimeError):  # the client has disconnected
             log.debug("%s %s: the client left before its answer", exchange.method, exchange.path)
 
-    def _record(self, exchange: Exchange, seconds: float) -> None:
+    def _record(self, exchange: HttpExchange, seconds: float) -> None:
         target = exchange.target
         request_metrics.record(exchange, seconds)
         if self.core.traffic.is_on:

@@ -26,15 +26,15 @@ from msgspec.structs import replace
 
 from component_base import metrics, processes
 from component_base.clock import Clock
-from component_base.tasks import keep_up, spawn
-from serving.protocol import ServiceState
+from component_base.tasks import restart_on_failure, spawn
+from serving.protocol import HttpServerState
 
 log = logging.getLogger(__name__)
 #: Tells a process that it is a worker, and which one: a `Worker` as JSON.
 VARIABLE = "SKIFF_WORKER"
 _PR_SET_PDEATHSIG = 1
 #: Before a worker that has ended is started again.
-PAUSE_SECONDS = 1.0
+RESTART_DELAY_SECONDS = 1.0
 #: How often the first worker looks how busy all are.
 LOOK_SECONDS = 5.0
 #: One more is started when they compute for this part of the time on average.
@@ -83,7 +83,7 @@ class Worker(msgspec.Struct, frozen=True):
         return loads / max(count, 1), connections / max(count, 1), count
 
 
-async def balance(worker: Worker, state: ServiceState) -> None:
+async def balance(worker: Worker, state: HttpServerState) -> None:
     """Sheds clients and delays accepts while this worker has more pending requests than the others. Runs forever.
 
     Connections are long-lived: otherwise the first worker would keep every node that connected before the others
@@ -108,7 +108,7 @@ async def balance(worker: Worker, state: ServiceState) -> None:
         worker.share(None)
 
 
-def started_by_another() -> Worker | None:
+def worker_from_environment() -> Worker | None:
     """Returns this process's `Worker` if the first worker spawned it, otherwise None. It then exits with its parent."""
     if VARIABLE not in os.environ:
         return None
@@ -119,7 +119,7 @@ def started_by_another() -> Worker | None:
     return worker
 
 
-class Others:
+class WorkerPool:
     """Supervises and autoscales the additional worker processes, once `first` has opened the port.
 
     The total, including `first`, stays between `first.count` and `most`.
@@ -151,7 +151,9 @@ class Others:
 
     def _add(self) -> None:
         index = len(self._tasks) + 1
-        self._tasks.append(spawn(keep_up(partial(self._run, index), f"worker {index}", self._clock), f"worker {index}"))
+        self._tasks.append(
+            spawn(restart_on_failure(partial(self._run, index), f"worker {index}", self._clock), f"worker {index}")
+        )
 
     def _fit(self, seconds: float) -> None:
         """Starts or ends a worker if those there had too much or too little to do in these seconds."""
@@ -183,7 +185,7 @@ class Others:
         while True:
             process = self._start(worker)
             self._used[process.pid] = 0.0
-            ended = processes.wait_for_foreign(process.pid)
+            ended = processes.wait_for_pid(process.pid)
             try:
                 try:
                     await asyncio.shield(ended)
@@ -196,10 +198,10 @@ class Others:
                 code = process.wait()
             worker.share(None)
             log.error("worker %d (process %d) ended with %d; it is started again", index, process.pid, code)
-            await self._clock.sleep(PAUSE_SECONDS)
+            await self._clock.sleep(RESTART_DELAY_SECONDS)
 
 
-ASK_SECONDS = 2.0
+METRICS_TIMEOUT_SECONDS = 2.0
 _SAMPLE = re.compile(r"([\w:]+)(\{?)(.*)")
 
 
@@ -213,7 +215,7 @@ def open_mailboxes(count: int) -> tuple[tuple[int, int], ...]:
     return tuple((own.detach(), others.detach()) for own, others in pairs)
 
 
-async def answer_others(worker: Worker) -> None:
+async def serve_worker_metrics(worker: Worker) -> None:
     """Sends this worker's metrics to the workers that request them. Runs until it is cancelled."""
     loop = asyncio.get_running_loop()
 
@@ -249,15 +251,15 @@ async def exposition(worker: Worker) -> bytes:
     if worker.is_alone:
         return await asyncio.to_thread(metrics.exposition)
     indexes = sorted({worker.index, *listening(worker.loads)})
-    answers = await asyncio.gather(*(_ask(worker, index) for index in indexes))
+    answers = await asyncio.gather(*(_fetch_metrics(worker, index) for index in indexes))
     return (await asyncio.to_thread(merge, zip(indexes, answers, strict=True))).encode()
 
 
-async def _ask(worker: Worker, index: int) -> str:
+async def _fetch_metrics(worker: Worker, index: int) -> str:
     if index == worker.index:
         return (await asyncio.to_thread(metrics.exposition)).decode()
     try:
-        async with asyncio.timeout(ASK_SECONDS):
+        async with asyncio.timeout(METRICS_TIMEOUT_SECONDS):
             ours, theirs = socket.socketpair()
             with ours, theirs, socket.socket(fileno=os.dup(worker.mailboxes[index][1])) as mailbox:
                 socket.send_fds(mailbox, [b"m"], [theirs.fileno()])

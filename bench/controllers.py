@@ -18,7 +18,7 @@ from bench.plane import NO_HEARTBEATS, Plane, started
 from bench.played import AMOUNTS, followed, now
 from kubeclient.rest import MERGE, RestClient
 from solo.clock import ClusterClock
-from solo.players import Players
+from solo.fake_nodes import FakeNodes
 
 DEPLOYMENTS = "/apis/apps/v1/namespaces/bench/deployments"
 SERVICES = PODS.replace("/pods", "/services")
@@ -44,7 +44,7 @@ async def rolled_out(client: RestClient, since: str, names: set[str]) -> None:
 async def steps(plane: Plane, nodes: int, pods: int, services: int) -> list[Figures]:
     names, found = {f"app{number}" for number in range(services or 1)}, []
     async with RestClient(plane.config) as client:
-        players = Players(client, ClusterClock(asyncio.get_running_loop()))
+        players = FakeNodes(client, ClusterClock(asyncio.get_running_loop()))
         await players.start()
         await players.add([f"n{number}" for number in range(nodes)], AMOUNTS, {})
         for step in STEPS:

@@ -16,7 +16,7 @@ from bench import beside, lean_http
 from bench.applications import MAPS
 from bench.plane import Plane
 from component_base.processes import children
-from kubelet.containers.cgroups import CgroupTree
+from kubelet.containers.cgroups import CgroupManager
 from kubelet.containers.resources import MAX_SHARES, PERIOD, PodCgroup
 from tests.waiting import eventually
 
@@ -29,7 +29,7 @@ COUNT = 1000
 
 def confine(plane: Plane, cores: int, part: float) -> None:
     """Gives the processes of the plane so many simulated cores, each this part of a real one, until they end."""
-    tree, quota, upstream = CgroupTree(), int(PERIOD * part), plane.upstream is not None
+    tree, quota, upstream = CgroupManager(), int(PERIOD * part), plane.upstream is not None
     pids = [pid for one in plane.processes.values() for pid in (one.process.pid, *children(one.process.pid))]
     plane.afterwards.callback(tree.remove, GROUP)
     tree.ensure(GROUP, PodCgroup(MAX_SHARES, quota * cores))

@@ -45,7 +45,8 @@ def named(name: str, **more: object) -> Obj:
     return {"metadata": {"name": name}, **more}
 
 
-#: The apiserver checks equal parts only once (`apimachinery/alike.py`), and stores JSON: the later cases are harder.
+#: The apiserver checks equal parts only once (`apimachinery/content_cache.py`), and stores JSON: the later cases are
+#: harder.
 CASES: dict[str, Case] = {
     "ConfigMaps": (32, 1000, MAPS, lambda name: named(name, **MAP)),
     "equal pods": (16, 1000, PODS, lambda name: named(name, spec=POD)),

@@ -34,7 +34,7 @@ from bench.plane import Plane, started
 from bench.played import followed, make_namespace, make_nodes, now
 from component_base.tasks import for_each
 from kubeclient.rest import MERGE, RestClient
-from solo.fates import Pod
+from solo.pod_behavior import Pod
 
 CONNECTIONS, CENTILES = 200, (50, 99, 100)
 #: The machine that `--slower` simulates has so many.

@@ -27,21 +27,21 @@ from component_base.pki import CertificateAuthority, Usage
 from component_base.processes import children, cpu_seconds
 from kube_proxy.http.haproxy import HaproxySetup
 from kube_proxy.http.process import HaproxyProcess, worker_identity
-from kube_proxy.http.service import HttpProxy, published
+from kube_proxy.http.service import HttpProxy, route_secrets_informer
 from kube_proxy.views import EndpointSlice
-from kubeclient.agreements.routes import (
-    BackendShare,
+from kubeclient.contracts.routes import (
     HeaderChanges,
     ProxyListener,
     RouteBackend,
     RouteFilters,
     RouteRule,
     RoutesDocument,
-    Site,
     SiteCertificate,
+    VirtualHost,
+    WeightedBackend,
     pack,
 )
-from kubeclient.informer import Informer, Informers
+from kubeclient.informer import Informer, InformerFactory
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient, WatchEvent
 from tests.unit.kube_proxy.places import Place
@@ -84,18 +84,18 @@ http {{
 
 def routes(count: int, port: int, pem: str) -> RoutesDocument:
     def to(service: str, path: str = "", filters: RouteFilters | None = None) -> RouteRule:
-        return RouteRule(path, shares=(BackendShare(RouteBackend("bench", service, "http")),), filters=filters)
+        return RouteRule(path, shares=(WeightedBackend(RouteBackend("bench", service, "http")),), filters=filters)
 
     changed = RouteFilters(request=HeaderChanges(set=(("x-set", "new"),)))
-    plain = [Site(f"h{number}.example.com", (to("echo", "/echo"), to("application"))) for number in range(count)]
-    sites = (*plain, Site("changed.example.com", (to("application", filters=changed),)))
+    plain = [VirtualHost(f"h{number}.example.com", (to("echo", "/echo"), to("application"))) for number in range(count)]
+    sites = (*plain, VirtualHost("changed.example.com", (to("application", filters=changed),)))
     return RoutesDocument((ProxyListener(port, sites=sites, certificates=(SiteCertificate(pem),), tls_port=port + 1),))
 
 
-def http_proxy(folder: Path, threads: int) -> tuple[HttpProxy, HaproxyProcess, Informers, Informer[Any]]:
+def http_proxy(folder: Path, threads: int) -> tuple[HttpProxy, HaproxyProcess, InformerFactory, Informer[Any]]:
     """A node's proxy without an apiserver, and where it reads its endpoints and its routes."""
     client, clock = RestClient(KubeConfig("http://none")), SystemClock()
-    informers, secrets = Informers(client, clock), published(client, clock)
+    informers, secrets = InformerFactory(client, clock), route_secrets_informer(client, clock)
     process, place = HaproxyProcess(folder), HaproxySetup(str(folder), threads, *worker_identity())
     return HttpProxy(secrets, informers, process, place, clock), process, informers, secrets
 
@@ -110,7 +110,7 @@ async def start(folder: Path, document: RoutesDocument) -> int:
     return process.pid
 
 
-def put_slice(informers: Informers, name: str, addresses: list[str], port: int = 8080) -> None:
+def put_slice(informers: InformerFactory, name: str, addresses: list[str], port: int = 8080) -> None:
     piece = {
         "metadata": {"name": name, "namespace": "bench", "labels": {"kubernetes.io/service-name": name}},
         "endpoints": [{"addresses": [one], "nodeName": "another"} for one in addresses],

@@ -20,21 +20,21 @@ import msgspec
 
 from bench import outside
 from component_base.clock import SystemClock
-from kube_proxy.netlink.transaction import TableSocket
+from kube_proxy.netlink.transaction import NftablesSocket
 from kube_proxy.nft import Nft, TableWriter
 from kube_proxy.policies import table
-from kube_proxy.policies.pods import Pods
+from kube_proxy.policies.pods import PodIPTracker
 from kube_proxy.policies.views import NetworkPolicy, PodAddress
-from kube_proxy.rules.base import Network
-from kube_proxy.service import ProxyService
+from kube_proxy.proxier import Proxier
+from kube_proxy.rules.base import NetworkConfig
 from kube_proxy.views import Service
-from kubeclient.agreements import routes
-from kubeclient.informer import Informers
+from kubeclient.contracts import routes
+from kubeclient.informer import InformerFactory
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 from tests.unit.kube_proxy.places import Place
 
-NETWORK = Network("node", cluster_cidr="10.128.0.0/9", pod_cidr="10.128.0.0/16")
+NETWORK = NetworkConfig("node", cluster_cidr="10.128.0.0/9", pod_cidr="10.128.0.0/16")
 CHANGES = 50
 #: A node has at most 110 pods.
 PODS_HERE = 100
@@ -100,9 +100,9 @@ class Policies(Bed):
 
     def __init__(self, place: Place, count: int) -> None:
         super().__init__(place)
-        draft, writer = table.prepare(NETWORK), TableWriter(Nft(), NETWORK, table.TABLE, TableSocket().change)
+        draft, writer = table.prepare(NETWORK), TableWriter(Nft(), NETWORK, table.TABLE, NftablesSocket().change)
         self.write = lambda: writer.write(writer.take(draft))
-        self.known = Pods(draft, NETWORK)
+        self.known = PodIPTracker(draft, NETWORK)
         self._pods = max(count, 100)
         for number in range(self._pods):
             self.known.put(pod(number, number // 10, number % 10 == 0 and number < 10 * PODS_HERE))
@@ -132,9 +132,9 @@ class Services(Bed):
     def __init__(self, place: Place, count: int) -> None:
         super().__init__(place)
         self._count = count
-        self._informers = Informers(RestClient(KubeConfig("http://none")), SystemClock())
-        change = TableSocket().change
-        self.write = ProxyService(self._informers, Nft(), None, NETWORK, SystemClock(), change_table=change).sync
+        self._informers = InformerFactory(RestClient(KubeConfig("http://none")), SystemClock())
+        change = NftablesSocket().change
+        self.write = Proxier(self._informers, Nft(), None, NETWORK, SystemClock(), change_table=change).sync
         for number in range(count):
             port: dict[str, Any] = {"name": "http", "port": 80, "protocol": "TCP"}
             spec = {"clusterIP": f"10.96.{number // 250}.{number % 250 + 1}", "ports": [port]}
@@ -168,8 +168,12 @@ class Ingresses(Bed):
         self.write = proxy.sync
         for number in range(count):
             self._move(number, 0)
-            rule = routes.RouteRule(shares=(routes.BackendShare(routes.RouteBackend("bench", f"s{number}", "http")),))
-            listener = routes.ProxyListener(routes.HTTP_PORT, sites=(routes.Site(f"{number}.example.com", (rule,)),))
+            rule = routes.RouteRule(
+                shares=(routes.WeightedBackend(routes.RouteBackend("bench", f"s{number}", "http")),)
+            )
+            listener = routes.ProxyListener(
+                routes.HTTP_PORT, sites=(routes.VirtualHost(f"{number}.example.com", (rule,)),)
+            )
             data = routes.pack(routes.RoutesDocument((listener,)))
             outside.put(secrets, {"metadata": {"name": f"bench.{number}", "namespace": "skiff-ingress"}, "data": data})
 

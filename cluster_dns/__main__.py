@@ -5,8 +5,8 @@ import sys
 from contextlib import closing
 from pathlib import Path
 
-from cluster_dns.audience import Audience
-from cluster_dns.feed import feed
+from cluster_dns.client_acl import ClientACL
+from cluster_dns.event_handlers import add_event_handlers
 from cluster_dns.forward import Forwarder, HostResolvers
 from cluster_dns.server import DnsServer, pages
 from cluster_dns.zone import Zone
@@ -14,8 +14,8 @@ from component_base.clock import SystemClock
 from component_base.flags import FlagSet, Values, fail
 from component_base.rng import system_rng
 from component_base.tasks import run_until
-from kubeclient.informer import Informers
-from serving import upstreams_flags
+from kubeclient.informer import InformerFactory
+from serving import component_flags
 from serving.component import load_client, run_program, start_port
 
 PROGRAM = "cluster_dns"
@@ -31,7 +31,7 @@ def flags() -> FlagSet:
     found.string("service-address", "", "Address of Service kube-dns: never asked as a resolver.")
     found.string("resolv-conf", "/etc/resolv.conf", "Resolvers for names outside of the cluster.")
     found.string("metrics-bind-address", "", "ADDRESS:PORT of /metrics, /health and /ready.", required=True)
-    upstreams_flags.declare(found)
+    component_flags.declare(found)
     return found
 
 
@@ -39,12 +39,12 @@ async def serve(values: Values, stop: asyncio.Event) -> int:
     clock = SystemClock()
     client = load_client(PROGRAM, values, "skiff-cluster-dns")
     zone = Zone(values["cluster-domain"], values["service-address"] or values["bind-address"], is_complete=False)
-    informers = Informers(client, clock)
+    informers = InformerFactory(client, clock)
     try:
-        audience = Audience(values["cluster-cidr"])
+        audience = ClientACL(values["cluster-cidr"])
     except ValueError as error:
         fail(PROGRAM, f"--cluster-cidr: {error}")
-    feed(informers, zone, audience)
+    add_event_handlers(informers, zone, audience)
     address, port = values["bind-address"], values["port"]
     own = (address, values["service-address"])
     forwarder = Forwarder(HostResolvers(Path(values["resolv-conf"]), own), system_rng(), clock)

@@ -20,13 +20,13 @@ from component_base.tasks import spawn
 
 #: Three time-outs take less than the five seconds after which most clients give up.
 TIMEOUT_SECONDS = 1.5
-REST_SECONDS = 5.0
+BACKOFF_SECONDS = 5.0
 _ROOT = dns.message.make_query(".", "NS").to_wire()
 
 log = logging.getLogger(__name__)
 
 
-class NoAnswer(Exception):
+class NoResponseError(Exception):
     """No resolver answered in time, or none is configured."""
 
 
@@ -70,7 +70,7 @@ class Forwarder:
         self._silent: dict[str, bool] = {}
 
     async def ask(self, query: bytes, over_tcp: bool) -> bytes:
-        """Forwards a query and returns the response, with the query's ID. Raises `NoAnswer`."""
+        """Forwards a query and returns the response, with the query's ID. Raises `NoResponseError`."""
         for resolver in sorted(self._resolvers(), key=lambda one: one != self._best):  # keeps the others' order
             if self._silent.get(resolver):
                 continue
@@ -86,7 +86,7 @@ class Forwarder:
                 continue
             self._best = resolver
             return answer
-        raise NoAnswer("no resolver answered" if self._resolvers() else "the host has no resolver")
+        raise NoResponseError("no resolver answered" if self._resolvers() else "the host has no resolver")
 
     async def _check(self, resolver: str) -> None:
         """After a time-out: perhaps only the servers of that name are silent, and others have answers."""
@@ -95,7 +95,7 @@ class Forwarder:
                 await self._udp(resolver, _ROOT)
         except (TimeoutError, OSError):
             self._silent[resolver] = True
-            await self._clock.sleep(REST_SECONDS)
+            await self._clock.sleep(BACKOFF_SECONDS)
         del self._silent[resolver]
 
     async def _udp(self, resolver: str, query: bytes) -> bytes:

@@ -17,22 +17,22 @@ from dns.message import Message, from_wire
 from dns.name import Name
 
 from cluster_dns import wire
-from cluster_dns.audience import Audience
-from cluster_dns.forward import Forwarder, NoAnswer
+from cluster_dns.client_acl import ClientACL
+from cluster_dns.fair_share import FairShareLimiter, ShareExceededError
+from cluster_dns.forward import Forwarder, NoResponseError
 from cluster_dns.overload import LoadShedder, queue_fill
-from cluster_dns.shares import NoShare, Shares
 from cluster_dns.zone import Zone
 from component_base import metrics
 from component_base.listening.budget import MAX_CONNECTIONS
 from component_base.listening.guard import Guard
 from component_base.listening.listener import Listener, start_stream_server
+from component_base.metric_types import Gauge
 from component_base.rng import system_rng
-from component_base.tallies import Gauge
-from serving.host import App, small_app
+from serving.http_server import App, small_app
 
 #: Some 5,000 queries can wait for their turn, or fewer if net.core.rmem_max says so. The kernel drops others,
 #: and their clients ask again after seconds.
-WAITING_BYTES = 1 << 22
+RECEIVE_BUFFER_BYTES = 1 << 22
 #: Questions that wait for a resolver, each with a socket. Those beyond a client's share get SERVFAIL at once.
 FORWARDED = 2000
 #: UDP queries are dropped while so many bytes of responses wait for a slow network.
@@ -51,14 +51,14 @@ class DnsServer(asyncio.DatagramProtocol):
 
     _datagrams: asyncio.DatagramTransport
 
-    def __init__(self, zone: Zone, audience: Audience, forwarder: Forwarder, tasks: asyncio.TaskGroup) -> None:
+    def __init__(self, zone: Zone, audience: ClientACL, forwarder: Forwarder, tasks: asyncio.TaskGroup) -> None:
         self._zone = zone
         self._audience = audience
         self._forwarder = forwarder
         self._tasks = tasks
         self._rng = system_rng()
-        self._forwarded = Shares(FORWARDED)
-        self._connections = Shares(TCP_CONNECTIONS)
+        self._forwarded = FairShareLimiter(FORWARDED)
+        self._connections = FairShareLimiter(TCP_CONNECTIONS)
         self._shedder = LoadShedder(lambda: 0.0)
         self._is_congested = False
 
@@ -66,7 +66,7 @@ class DnsServer(asyncio.DatagramProtocol):
         """Opens both sockets. Raises OSError that names the reason."""
         loop = asyncio.get_running_loop()
         transport, _ = await loop.create_datagram_endpoint(lambda: self, local_addr=(address, port))
-        transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, WAITING_BYTES)
+        transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BUFFER_BYTES)
         cast(asyncio.WriteTransport, transport).set_write_buffer_limits(MAX_UNSENT_BYTES)
         self._shedder = LoadShedder(partial(queue_fill, transport.get_extra_info("socket")))
         return transport, start_stream_server(self._serve_tcp, address, port, limit=wire.MAX_QUERY_BYTES)
@@ -105,7 +105,7 @@ class DnsServer(asyncio.DatagramProtocol):
             return
         try:
             query = wire.parse(data)
-        except wire.Malformed:
+        except wire.MalformedQueryError:
             return
         response, target = self._answer(query)
         if response is not None and target is None:
@@ -134,7 +134,7 @@ class DnsServer(asyncio.DatagramProtocol):
                 outside = from_wire(answer, ignore_trailing=True, one_rr_per_rrset=True)  # as in `wire.add`
                 ours.answer += outside.answer
                 ours.flags |= outside.flags & dns.flags.TC
-        except (NoAnswer, NoShare) as error:
+        except (NoResponseError, ShareExceededError) as error:
             log.debug("forwarding failed: %s", error)
         except Exception:  # whatever other servers say, this one goes on
             log.debug("the answer for %s has no known form", target, exc_info=True)
@@ -160,7 +160,7 @@ class DnsServer(asyncio.DatagramProtocol):
                     writer.write(len(answer).to_bytes(2, "big") + answer)
         except TimeoutError:
             writer.transport.abort()  # it may still have answers that nobody reads
-        except (NoShare, OSError, asyncio.IncompleteReadError, wire.Malformed):
+        except (ShareExceededError, OSError, asyncio.IncompleteReadError, wire.MalformedQueryError):
             pass
         finally:
             writer.close()
@@ -171,7 +171,7 @@ def _counted(response: Message) -> Message:
     return response
 
 
-def pages(is_ready: Callable[[], bool], audience: Audience) -> App:
+def pages(is_ready: Callable[[], bool], audience: ClientACL) -> App:
     def page(path: str, client: str) -> tuple[int, bytes, str]:
         if not audience.admits(client):
             return 403, b"only pods and nodes of the cluster may ask\n", "text/plain"

@@ -29,22 +29,22 @@ MAX_QUERY_OPTIONS = 16
 _HEADER = struct.Struct(">4x4H")
 
 
-class Malformed(Exception):
+class MalformedQueryError(Exception):
     """The bytes are not a DNS query that could be answered."""
 
 
 def parse(data: bytes) -> dns.message.Message:
-    """Parses a query. Raises Malformed, also for one that is over the limits."""
+    """Parses a query. Raises MalformedQueryError, also for one that is over the limits."""
     if not _HEADER.size <= len(data) <= MAX_QUERY_BYTES or sum(_HEADER.unpack_from(data)) > MAX_QUERY_RECORDS:
-        raise Malformed("the query is too short, too long or has too many records")
+        raise MalformedQueryError("the query is too short, too long or has too many records")
     try:
         query = dns.message.from_wire(data, ignore_trailing=True)
     except (dns.exception.DNSException, ValueError, IndexError) as error:
-        raise Malformed(str(error)) from error
+        raise MalformedQueryError(str(error)) from error
     if query.flags & dns.flags.QR:
-        raise Malformed("a response was sent to a server")
+        raise MalformedQueryError("a response was sent to a server")
     if len(query.options) > MAX_QUERY_OPTIONS:
-        raise Malformed("the query has too many EDNS options")
+        raise MalformedQueryError("the query has too many EDNS options")
     # The query stays in memory while it is forwarded, and responses use none of these.
     query.answer, query.authority, query.additional, query.index = [], [], [], {}
     return query

@@ -3,7 +3,7 @@
 import socket
 import struct
 
-EVERYBODY = b"\xff" * 6
+BROADCAST_MAC = b"\xff" * 6
 ETHERNET, IPV4, ARP, REQUEST = 1, 0x0800, 0x0806, 1
 
 
@@ -11,4 +11,4 @@ def announcement(hardware: bytes, address: str) -> bytes:
     """An Ethernet frame: an ARP request of `address` for itself (RFC 5227, section 3)."""
     packed = socket.inet_aton(address)
     head = struct.pack("!HHHBBH", ARP, ETHERNET, IPV4, len(hardware), len(packed), REQUEST)
-    return EVERYBODY + hardware + head + hardware + packed + bytes(6) + packed
+    return BROADCAST_MAC + hardware + head + hardware + packed + bytes(6) + packed

@@ -71,7 +71,7 @@ class Values(dict[str, Any]):
         return Values({**self, **more}, self._given, self.kinds)
 
 
-class FileOfFlags(dict[str, Any]):
+class ConfigFileValues(dict[str, Any]):
     """Flag values read from a configuration file, by flag name. `content` holds the rest of the file."""
 
     content: Any = None
@@ -225,7 +225,7 @@ class FlagSet:
                 value = {**values[name], **value} if isinstance(value, dict) else (*values[name], *value)
             values[name] = value
             given.add(name)
-        for file in [value for value in values.values() if isinstance(value, FileOfFlags)]:
+        for file in [value for value in values.values() if isinstance(value, ConfigFileValues)]:
             file["feature-gates"] = file.get("feature-gates", {}) | values["feature-gates"]  # as upstream merges them
             values |= {name: value for name, value in file.items() if name not in given - {"feature-gates"}}
             given |= file.keys()
@@ -234,20 +234,20 @@ class FlagSet:
     def usage(self) -> str:
         lines = [f"{self.program}: {self.summary}", "", "Flags:"]
         for flag in self._flags.values():
-            default = shown(flag.default, flag.kind)
+            default = format_value(flag.default, flag.kind)
             lines.append(f"  --{flag.name} {flag.kind}")
             lines.append(f"        {flag.help}{f' (default {default})' if default.strip('[]') else ''}")
         return "\n".join(lines)
 
 
-def shown(value: Any, kind: str = "") -> str:
+def format_value(value: Any, kind: str = "") -> str:
     """Formats a flag value in Go's notation; `kind` is the flag's type."""
     if kind == "duration":
         return format_duration(value)
     if isinstance(value, list | tuple):
         return f"[{','.join(map(str, value))}]"
     if isinstance(value, dict):
-        return ",".join(f"{key}={shown(item)}" for key, item in value.items())
+        return ",".join(f"{key}={format_value(item)}" for key, item in value.items())
     return str(value).lower() if isinstance(value, bool) else str(value)
 
 

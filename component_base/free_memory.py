@@ -18,7 +18,7 @@ from component_base.clock import Clock
 
 #: How often to check, and how many seconds of CPU time must have been used since to make it worthwhile.
 LOOK_SECONDS = 60.0
-WORKED_SECONDS = 1.0
+BUSY_CPU_SECONDS = 1.0
 #: While idle, caches are cleared again whenever the process has used this many CPU seconds.
 CACHED_SECONDS = 10.0
 #: How often memory is returned after that: the store frees old revisions only after up to ten minutes.
@@ -73,14 +73,14 @@ async def give_back(clock: Clock, worked: Callable[[], float] = time.process_tim
     while True:
         await clock.sleep(LOOK_SECONDS)
         now = worked()
-        is_busy, last = now - last >= WORKED_SECONDS, now
+        is_busy, last = now - last >= BUSY_CPU_SECONDS, now
         if not is_busy and (was_busy or now - emptied >= CACHED_SECONDS):
             emptied = now
             empty_caches()
             # Python looks for garbage only after many new objects, which a process at rest does not make.
             gc.collect()
         was_busy = is_busy
-        if now - before >= WORKED_SECONDS:
+        if now - before >= BUSY_CPU_SECONDS:
             before, tries = now, TRIES
         if tries:
             tries -= 1

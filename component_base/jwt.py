@@ -15,13 +15,13 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
-from component_base.foreign_keys import load_key, signs
-from component_base.lazy import by_parts, lazily
+from component_base.lazy import defer_package_init, lazily
+from component_base.private_keys import load_key, signs
 
 if TYPE_CHECKING:
     from jwt import api_jws, api_jwt, exceptions
 else:
-    by_parts("jwt")  # as a whole it loads Python's HTTP clients
+    defer_package_init("jwt")  # as a whole it loads Python's HTTP clients
     api_jws, api_jwt, exceptions = lazily("jwt.api_jws"), lazily("jwt.api_jwt"), lazily("jwt.exceptions")
 
 PublicKey = rsa.RSAPublicKey | ec.EllipticCurvePublicKey
@@ -47,7 +47,7 @@ class VerificationKey:
 
 
 @dataclass(frozen=True, slots=True)
-class Unverified:
+class UnverifiedToken:
     """The parts of a well-formed token before verification; do not trust them."""
 
     header: dict[str, Any]
@@ -74,23 +74,23 @@ def sign(claims: Mapping[str, Any], key: PrivateKey) -> str:
     return api_jwt.encode(dict(claims), key, algorithm(key), {"kid": key_id(key.public_key()), "typ": None})
 
 
-def parse(token: str) -> Unverified | None:
+def parse(token: str) -> UnverifiedToken | None:
     """Parses a token without verifying it. Returns None unless it is a compact JWS of JSON objects."""
     try:
         found = api_jwt.decode_complete(token, options={"verify_signature": False})
     except exceptions.InvalidTokenError:
         return None
-    return Unverified(found["header"], found["payload"], token.rpartition(".")[0].encode(), found["signature"])
+    return UnverifiedToken(found["header"], found["payload"], token.rpartition(".")[0].encode(), found["signature"])
 
 
-def is_signed(token: Unverified, key: Any, algorithm: str) -> bool:
+def is_signed(token: UnverifiedToken, key: Any, algorithm: str) -> bool:
     """Whether the key made the signature; `algorithm` is one that fits the key."""
     if token.header.get("alg") != algorithm:
         return False
     return bool(api_jws.get_algorithm_by_name(algorithm).verify(token.signed, key, token.signature))
 
 
-def verified(token: Unverified, keys: Sequence[VerificationKey]) -> bool:
+def verified(token: UnverifiedToken, keys: Sequence[VerificationKey]) -> bool:
     """Whether one of the keys made the signature. A `kid` in the header limits which keys are tried."""
     wanted = token.header.get("kid")
     return any(is_signed(token, one.key, one.algorithm) for one in keys if not wanted or one.key_id == wanted)

@@ -28,7 +28,7 @@ def lazily(name: str) -> ModuleType:
     return module
 
 
-def by_parts(package: str) -> None:
+def defer_package_init(package: str) -> None:
     """Lets a package's modules be imported without its `__init__`, which runs when one of its own names is first read.
 
     For libraries whose `__init__` imports much that we never use. Does nothing if the package is imported already.

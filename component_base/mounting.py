@@ -52,7 +52,7 @@ def switch_root(root: str) -> None:
     os.chdir("/")
 
 
-def bind_for_users(source: str, target: str, namespace: str) -> None:
+def bind_idmapped(source: str, target: str, namespace: str) -> None:
     """Creates an ID-mapped bind mount of a directory. `namespace` is the path of the user namespace."""
     tree = _libc.syscall(_OPEN_TREE, _HERE, source.encode(), _CLONE | os.O_CLOEXEC)
     users = os.open(namespace, os.O_RDONLY | os.O_CLOEXEC)

@@ -110,7 +110,7 @@ class CertificateAuthority:
     ) -> KeyPair:
         key = ec.generate_private_key(ec.SECP256R1())
         purposes = [purpose for usage, purpose in _PURPOSES.items() if usage in usages]
-        subject, names = subject_name(common_name, organizations), place_names(dns, ips)
+        subject, names = subject_name(common_name, organizations), subject_alt_names(dns, ips)
         return KeyPair(self.sign(key.public_key(), subject, names, purposes, days=days), private_pem(key))
 
     def sign(
@@ -164,7 +164,7 @@ def subject_name(common_name: str, organizations: Sequence[str] = ()) -> x509.Na
     return x509.Name([x509.NameAttribute(*one) for one in names])
 
 
-def place_names(dns: Iterable[str], ips: Iterable[str]) -> list[x509.GeneralName]:
+def subject_alt_names(dns: Iterable[str], ips: Iterable[str]) -> list[x509.GeneralName]:
     """Returns subject alternative names (SANs) for DNS names and IP addresses, without duplicates."""
     addresses = (x509.IPAddress(ipaddress.ip_address(ip)) for ip in dict.fromkeys(ips))
     return [*map(x509.DNSName, dict.fromkeys(dns)), *addresses]

@@ -18,7 +18,7 @@ def text_of(path: Path) -> str:
         return ""
 
 
-def birth(pid: int) -> str:
+def start_ticks(pid: int) -> str:
     """Returns the start time of a process in clock ticks since boot, or "" if it has exited.
 
     With the PID, this identifies a process even across exec(2), during which its command line is briefly empty.
@@ -49,7 +49,7 @@ def server_of(path: str) -> int:
     return 0
 
 
-def wait_for_foreign(pid: int, *, reap: bool = False) -> asyncio.Future[str]:
+def wait_for_pid(pid: int, *, reap: bool = False) -> asyncio.Future[str]:
     """Returns a future that resolves to a description of the exit when the process exits (pidfd, Linux 5.3).
 
     `reap` is for children that this process did not start: a supervisor adopts those of its predecessor.
@@ -76,9 +76,9 @@ def wait_for_foreign(pid: int, *, reap: bool = False) -> asyncio.Future[str]:
     return ended
 
 
-async def end_foreign(pid: int, grace_seconds: float, *, reap: bool = False) -> bool:
+async def terminate_pid(pid: int, grace_seconds: float, *, reap: bool = False) -> bool:
     """Sends SIGTERM, then SIGKILL after the grace period. Waits for the exit; returns whether SIGTERM was enough."""
-    ended = wait_for_foreign(pid, reap=reap)
+    ended = wait_for_pid(pid, reap=reap)
     for number in (signal.SIGTERM, signal.SIGKILL):
         with contextlib.suppress(ProcessLookupError):
             os.kill(pid, number)

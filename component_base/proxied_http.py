@@ -11,7 +11,7 @@ import httpx
 from component_base.http_proxies import from_environment
 
 
-class ProxiesOfEnvironment(httpx.AsyncBaseTransport):
+class EnvironmentProxyTransport(httpx.AsyncBaseTransport):
     """An httpx transport that selects the proxy per request: an internal registry may redirect to external storage."""
 
     def __init__(self, verify: ssl.SSLContext | bool = True) -> None:

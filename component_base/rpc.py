@@ -26,7 +26,7 @@ from google.protobuf.descriptor_pool import Default
 from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
 
-from component_base.handshakes import USUAL, Handshakes
+from component_base.tls_options import DEFAULT_TLS_OPTIONS, TlsOptions
 
 T = TypeVar("T")
 MAX_MESSAGE_BYTES = 64 * 1024 * 1024
@@ -116,7 +116,7 @@ class DirectStream(CallContext, Protocol):
 
 
 @runtime_checkable
-class Pushing(Protocol):
+class PushContext(Protocol):
     """A call context that sends stream responses without the handler's task, saving two event-loop iterations."""
 
     def push(self, response: bytes) -> bool:
@@ -142,7 +142,7 @@ class ServerTls:
     key_file: Path
     client_ca_file: Path | None = None
     require_client_certificate: bool = False
-    handshakes: Handshakes = USUAL
+    handshakes: TlsOptions = DEFAULT_TLS_OPTIONS
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,7 @@ import ssl
 from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID, ExtensionOID
 
-from component_base import issuers
+from component_base import certificate_chains
 from component_base.clock import SystemClock
 from component_base.linux import memory_file
 
@@ -41,7 +41,7 @@ def context(authorities: bytes | str | None) -> ssl.SSLContext:
     if not authorities:
         return ssl.create_default_context()
     pem = authorities.encode() if isinstance(authorities, str) else authorities
-    return JudgingContext(x509.load_pem_x509_certificates(pem))
+    return VerifyingContext(x509.load_pem_x509_certificates(pem))
 
 
 def unverified() -> ssl.SSLContext:
@@ -55,21 +55,21 @@ def unverified() -> ssl.SSLContext:
 class _Object(ssl.SSLObject):
     def do_handshake(self) -> None:
         super().do_handshake()
-        _judge(self)
+        _verify_server(self)
 
 
 class _Socket(ssl.SSLSocket):
     def do_handshake(self, block: bool = False) -> None:
         super().do_handshake(block)
-        _judge(self)
+        _verify_server(self)
 
 
-class JudgingContext(ssl.SSLContext):
+class VerifyingContext(ssl.SSLContext):
     """An SSL context that verifies the server by Go's rules before any request data is sent."""
 
     sslobject_class, sslsocket_class = _Object, _Socket
 
-    def __new__(cls, authorities: list[x509.Certificate]) -> "JudgingContext":
+    def __new__(cls, authorities: list[x509.Certificate]) -> "VerifyingContext":
         made = super().__new__(cls, ssl.PROTOCOL_TLS_CLIENT)
         made.check_hostname = False
         made.verify_mode = ssl.CERT_NONE
@@ -80,13 +80,15 @@ class JudgingContext(ssl.SSLContext):
         self.authorities = authorities
 
 
-def _judge(connection: ssl.SSLObject | ssl.SSLSocket) -> None:
+def _verify_server(connection: ssl.SSLObject | ssl.SSLSocket) -> None:
     """Raises ssl.SSLCertVerificationError."""
     trusted = connection.context
-    assert isinstance(trusted, JudgingContext)
+    assert isinstance(trusted, VerifyingContext)
     now = SystemClock().now()
     try:
-        code, reason = refusal(issuers.sent(connection), trusted.authorities, connection.server_hostname or "", now)
+        code, reason = verification_error(
+            certificate_chains.peer_certificates(connection), trusted.authorities, connection.server_hostname or "", now
+        )
     except ValueError as error:
         code, reason = UNKNOWN, f"unreadable certificate: {error}"
     if code:
@@ -97,7 +99,9 @@ def _judge(connection: ssl.SSLObject | ssl.SSLSocket) -> None:
         raise failure
 
 
-def refusal(sent: tuple[bytes, ...], authorities: list[x509.Certificate], name: str, now: float) -> tuple[int, str]:
+def verification_error(
+    sent: tuple[bytes, ...], authorities: list[x509.Certificate], name: str, now: float
+) -> tuple[int, str]:
     """Verifies a server's certificates for the hostname `name`.
 
     Returns (OpenSSL error code, reason), or (0, "") if they are valid. Raises ValueError if one is malformed.
@@ -106,7 +110,9 @@ def refusal(sent: tuple[bytes, ...], authorities: list[x509.Certificate], name: 
         return UNKNOWN, "the server has sent no certificate"
     if not _is_for(x509.load_der_x509_certificate(sent[0]), name):
         return HOSTNAME, f"the certificate is not valid for {name!r}"
-    chain = issuers.find(sent[0], sent[1 : 1 + issuers.MAX_BETWEEN], authorities, now)
+    chain = certificate_chains.build_chain(
+        sent[0], sent[1 : 1 + certificate_chains.MAX_INTERMEDIATES], authorities, now
+    )
     if chain is None:
         return UNKNOWN, "unable to get local issuer certificate"
     for certificate in chain:

@@ -13,10 +13,10 @@ from itertools import takewhile
 from typing import Any, TypeVar
 
 from component_base.clock import Clock, SystemClock
+from component_base.error_isolation import ErrorIsolator
+from component_base.event_loop_metrics import watch_steps
 from component_base.free_memory import give_back, tune_heap
 from component_base.metrics_text import Family, publish
-from component_base.troubles import Troubles
-from component_base.vitals import watch_steps
 
 log = logging.getLogger(__name__)
 
@@ -24,7 +24,7 @@ Item = TypeVar("Item")
 Result = TypeVar("Result")
 
 _running: set[asyncio.Task[Any]] = set()
-_troubles = Troubles("tasks")
+_task_errors = ErrorIsolator("tasks")
 #: The pause before a task that failed begins again; it doubles each time.
 FIRST_DELAY, MAX_DELAY = 1.0, 60.0
 
@@ -126,7 +126,7 @@ async def run_until(stop: asyncio.Event, *work: Awaitable[None]) -> None:
     await first_of(stop.wait(), *work)
 
 
-async def keep_up(work: Callable[[], Awaitable[None]], name: str, clock: Clock) -> None:
+async def restart_on_failure(work: Callable[[], Awaitable[None]], name: str, clock: Clock) -> None:
     """Runs a long-lived task and restarts it with backoff if it fails, so that it cannot take down its TaskGroup."""
     delay = FIRST_DELAY
     while True:
@@ -134,9 +134,9 @@ async def keep_up(work: Callable[[], Awaitable[None]], name: str, clock: Clock) 
         try:
             return await work()
         except Exception:  # noqa: BLE001 - one part must not end the others
-            _troubles.note(name)
+            _task_errors.note(name)
         if clock.monotonic() - began > MAX_DELAY:
-            _troubles.over(name)
+            _task_errors.over(name)
             delay = FIRST_DELAY
         await clock.sleep(delay)
         delay = min(delay * 2, MAX_DELAY)
@@ -172,16 +172,16 @@ def _finished(task: asyncio.Task[Any]) -> None:
         log.error("background task %s failed", task.get_name(), exc_info=error)
 
 
-async def to_thread_to_the_end(work: Callable[..., Result], *arguments: Any) -> Result:
+async def to_thread_shielded(work: Callable[..., Result], *arguments: Any) -> Result:
     """Like `asyncio.to_thread`, but after a cancellation the caller continues only when the thread has ended.
 
     Needed if the caller then closes files that the thread uses: the next file to be opened would get the same
     descriptor, and the thread would write into it.
     """
-    return await to_the_end(asyncio.to_thread(work, *arguments))
+    return await run_shielded(asyncio.to_thread(work, *arguments))
 
 
-async def to_the_end(work: Coroutine[Any, Any, Result]) -> Result:
+async def run_shielded(work: Coroutine[Any, Any, Result]) -> Result:
     """Like `await work`, but after a cancellation the caller continues only when the work has ended."""
     running = asyncio.ensure_future(work)
     try:

@@ -6,12 +6,12 @@ from functools import partial
 
 from component_base.clock import Clock, SystemClock
 from component_base.flags import Values
-from controller_manager.catalog import PROGRAM, Manager, content_of, control
+from controller_manager.catalog import PROGRAM, ControllerManager, control, read_flag_file
 from controller_manager.options import flags
 from controller_manager.resource_metrics.api import ResourceMetricsApi
-from controller_manager.resource_metrics.kubelets import KubeletConnections, Kubelets
-from kubeclient.accounts import Accounts
+from controller_manager.resource_metrics.scraper import KubeletConnections, KubeletScraper
 from kubeclient.rest import RestClient
+from kubeclient.service_account_clients import ServiceAccountClients
 from serving.component import load_client, run_component, run_program
 
 USER_AGENT = "kube-controller-manager"
@@ -21,7 +21,7 @@ def kubelet_connections(values: Values, client: RestClient, clock: Clock) -> Kub
     """Returns a kubelet client that authenticates with this process's credentials for the apiserver."""
     flags = ("kubelet-certificate-authority", "cluster-signing-kubelet-serving-cert-file", "cluster-signing-cert-file")
     flag = next((flag for flag in flags if values[flag]), "")
-    ca_bundle = content_of(values, flag) if flag else client.config.ca
+    ca_bundle = read_flag_file(values, flag) if flag else client.config.ca
     return KubeletConnections(replace(client.config, ca=ca_bundle, tls_server_name=None), clock)
 
 
@@ -29,9 +29,9 @@ async def serve(values: Values, stop: asyncio.Event) -> int:
     clock = SystemClock()
     client = load_client(PROGRAM, values, USER_AGENT)
     connections = kubelet_connections(values, client, clock)
-    metrics = ResourceMetricsApi(client, Kubelets(connections, clock).uses)
-    accounts = Accounts(client, USER_AGENT, clock) if values["use-service-account-credentials"] else None
-    make = partial(Manager, values, client, clock, accounts.client if accounts else None)
+    metrics = ResourceMetricsApi(client, KubeletScraper(connections, clock).uses)
+    accounts = ServiceAccountClients(client, USER_AGENT, clock) if values["use-service-account-credentials"] else None
+    make = partial(ControllerManager, values, client, clock, accounts.client if accounts else None)
     make()  # exits on invalid flags before leader election
     try:
         return await run_component(PROGRAM, values, client, clock, stop, lambda: control(make, clock), metrics)

@@ -7,12 +7,12 @@ without its hash. Both controllers are off by default, as in upstream.
 from collections.abc import Callable
 
 from controller_manager.views import ConfigMap, Secret
-from kubeclient.agreements.bootstrap_tokens import NAMESPACE, PREFIX, SECRET_TYPE, read
-from kubeclient.agreements.cluster_info import CONTENT, SIGNATURE_PREFIX, signature
-from kubeclient.informer import Informers
+from kubeclient.contracts.bootstrap_tokens import NAMESPACE, PREFIX, SECRET_TYPE, read
+from kubeclient.contracts.cluster_info import CONTENT, SIGNATURE_PREFIX, signature
+from kubeclient.informer import InformerFactory
 from kubeclient.plan import NOTHING, Delete, Plan
 from kubeclient.rest import RestClient
-from kubeclient.runner import Controller, Syncer
+from kubeclient.runner import Controller, ImperativeController
 
 CLUSTER_INFO = "kube-public/cluster-info"
 OFF_BY_DEFAULT = frozenset({"bootstrap-signer-controller", "token-cleaner-controller"})
@@ -27,7 +27,7 @@ class TokenCleaner(Controller):
 
     name = "tokencleaner"
 
-    def __init__(self, informers: Informers) -> None:
+    def __init__(self, informers: InformerFactory) -> None:
         self._secrets = informers.of("/api/v1/secrets", Secret)
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
@@ -44,12 +44,12 @@ class TokenCleaner(Controller):
         return Plan([[Delete(path, secret.metadata.uid, secret.metadata.resourceVersion)]])
 
 
-class BootstrapSigner(Syncer):
+class BootstrapSigner(ImperativeController):
     """Maintains a signature in the cluster-info ConfigMap for each bootstrap token with the signing usage."""
 
     name = "bootstrapsigner"
 
-    def __init__(self, informers: Informers, client: RestClient) -> None:
+    def __init__(self, informers: InformerFactory, client: RestClient) -> None:
         self._secrets = informers.of("/api/v1/secrets", Secret)
         self._maps = informers.of("/api/v1/configmaps", ConfigMap, CLUSTER_INFO.partition("/")[2])
         self._client = client

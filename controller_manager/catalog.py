@@ -11,34 +11,34 @@ from component_base.jwt import load_private_key
 from component_base.pki import CertificateAuthority
 from component_base.rng import system_rng
 from component_base.tasks import clock_changed, first_of, spawn
-from controller_manager import protection
+from controller_manager import storage_protection
 from controller_manager.admission_policies.controller import PolicyStatusController
 from controller_manager.bootstrap_tokens import OFF_BY_DEFAULT, BootstrapSigner, TokenCleaner
 from controller_manager.certificates.approval import SIGNERS, ApprovalController
 from controller_manager.certificates.root_ca import RootCaPublisher, TrustBundlePublisher
-from controller_manager.certificates.signing import POD_REQUESTS, RequestCleaner, SigningController
+from controller_manager.certificates.signing import POD_REQUESTS, CsrCleaner, SigningController
 from controller_manager.cronjob.controller import CronJobController
 from controller_manager.daemonset.controller import DaemonSetController
 from controller_manager.deployment.controller import DeploymentController
 from controller_manager.disruption.controller import DisruptionController
 from controller_manager.endpointslice.controller import EndpointSliceController
 from controller_manager.endpointslice.endpoints import EndpointsController
+from controller_manager.endpointslice.host_endpoints import HostEndpointsController
 from controller_manager.endpointslice.mirroring import EndpointSliceMirroringController
-from controller_manager.endpointslice.node_servers import NodeServersController
 from controller_manager.garbage_collector.controller import GarbageCollector
 from controller_manager.gateway.controller import GatewayController
 from controller_manager.horizontalpodautoscaler.controller import AutoscalerSettings, HorizontalPodAutoscalerController
-from controller_manager.horizontalpodautoscaler.replicas import Patience
+from controller_manager.horizontalpodautoscaler.replica_calculator import StartupDelays
 from controller_manager.ingress.controller import IngressController
 from controller_manager.job.controller import JobController, TtlAfterFinishedController
 from controller_manager.load_balancer.controller import LoadBalancerController
 from controller_manager.namespace.controller import NamespaceController
-from controller_manager.node.eviction import DeviceTaintEvictionController, TaintEvictionController
+from controller_manager.node.eviction_rate import EvictionRates
 from controller_manager.node.ipam import NodeIpamController
 from controller_manager.node.lifecycle import NodeLifecycleController
 from controller_manager.node.object_ttl import ObjectTtlController
 from controller_manager.node.pod_gc import PodGcController
-from controller_manager.node.zones import Rates
+from controller_manager.node.taint_eviction import DeviceTaintEvictionController, TaintEvictionController
 from controller_manager.replicaset.controller import REPLICATION_CONTROLLERS, ReplicaSetController
 from controller_manager.resource_quota import ResourceQuotaController
 from controller_manager.resourceclaim.controller import ResourceClaimController
@@ -46,42 +46,42 @@ from controller_manager.service_cidrs import ServiceCidrController
 from controller_manager.serviceaccount.tokens import ServiceAccountsController, TokensController
 from controller_manager.statefulset.controller import StatefulSetController
 from controller_manager.storage_version_migration import StorageVersionMigrator
-from controller_manager.volumes.attach import AttachDetachController
+from controller_manager.volumes.attach_detach import AttachDetachController
 from controller_manager.volumes.claims import EphemeralVolumeController, ExpandController, PersistentVolumeBinder
-from controller_manager.volumes.node_folders import NodeFolderProvisioner
-from kubeclient.agreements.load_balancers import Pool
-from kubeclient.agreements.node_folders import PROVISIONER
-from kubeclient.agreements.routes import NAMESPACE
+from controller_manager.volumes.local_path_provisioner import LocalPathProvisioner
+from kubeclient.contracts.load_balancers import LoadBalancerIPPool
+from kubeclient.contracts.local_path_volumes import PROVISIONER
+from kubeclient.contracts.routes import NAMESPACE
 from kubeclient.events import EventRecorder
-from kubeclient.executor import Executor
-from kubeclient.informer import Informers
+from kubeclient.executor import PlanExecutor
+from kubeclient.informer import InformerFactory
 from kubeclient.rest import RestClient
-from kubeclient.runner import Controller, ControllerRunner, Syncer
+from kubeclient.runner import Controller, ControllerRunner, ImperativeController
 
 PROGRAM = "controller_manager"
 #: A recorder tries for two minutes to write an event.
-TELLING_SECONDS = 150.0
+EVENT_FLUSH_SECONDS = 150.0
 #: Workers where each node or pod is a key: hundreds come at once, and a busy apiserver takes a second for each.
-MANY = 32
+MANY_WORKERS = 32
 
 
 @dataclass(frozen=True, slots=True)
-class Parts:
+class ControllerContext:
     """The flags, API client, informers, clock and event recorder passed to a controller's constructor."""
 
     values: Values
     client: RestClient
-    informers: Informers
+    informers: InformerFactory
     clock: Clock
     recorder: EventRecorder
 
 
 #: Returns None if the flags leave this controller nothing to do.
-Build = Callable[[Parts], Controller | Syncer | None]
+Build = Callable[[ControllerContext], Controller | ImperativeController | None]
 
 
 @dataclass(frozen=True, slots=True)
-class Launch:
+class ControllerDescriptor:
     """A controller's constructor, worker count, ServiceAccount and event source."""
 
     build: Build
@@ -93,17 +93,17 @@ class Launch:
     events: str = ""
 
 
-def _plain(kind: Callable[[Informers], Controller | Syncer]) -> Build:
+def _with_informers(kind: Callable[[InformerFactory], Controller | ImperativeController]) -> Build:
     """Returns a builder for a controller that needs only informers."""
     return lambda parts: kind(parts.informers)
 
 
-def _asking(kind: Callable[[Informers, RestClient], Controller | Syncer]) -> Build:
+def _with_client(kind: Callable[[InformerFactory, RestClient], Controller | ImperativeController]) -> Build:
     """Returns a builder for a controller that also needs an API client."""
     return lambda parts: kind(parts.informers, parts.client)
 
 
-def _ipam(parts: Parts) -> Controller | None:
+def _ipam(parts: ControllerContext) -> Controller | None:
     values = parts.values
     if not values["allocate-node-cidrs"]:
         return None
@@ -119,21 +119,21 @@ def _ipam(parts: Parts) -> Controller | None:
         fail(PROGRAM, f"--cluster-cidr or --service-cluster-ip-range: {error}")
 
 
-def _lifecycle(parts: Parts) -> Controller:
+def _lifecycle(parts: ControllerContext) -> Controller:
     values = parts.values
     grace, startup = values["node-monitor-grace-period"], values["node-startup-grace-period"]
     usual, slow = values["node-eviction-rate"], values["secondary-node-eviction-rate"]
-    rates = Rates(usual, slow, values["unhealthy-zone-threshold"], values["large-cluster-size-threshold"])
+    rates = EvictionRates(usual, slow, values["unhealthy-zone-threshold"], values["large-cluster-size-threshold"])
     return NodeLifecycleController(parts.informers, parts.clock, grace, startup, rates, parts.client)
 
 
-def _root_ca(parts: Parts, publisher: type[RootCaPublisher | TrustBundlePublisher]) -> Controller | None:
+def _root_ca(parts: ControllerContext, publisher: type[RootCaPublisher | TrustBundlePublisher]) -> Controller | None:
     if not parts.values["root-ca-file"]:
         return None
-    return publisher(parts.informers, content_of(parts.values, "root-ca-file").decode())
+    return publisher(parts.informers, read_flag_file(parts.values, "root-ca-file").decode())
 
 
-def _tokens(parts: Parts) -> Controller | None:
+def _tokens(parts: ControllerContext) -> Controller | None:
     path = parts.values["service-account-private-key-file"]
     if not path:
         return None
@@ -141,16 +141,16 @@ def _tokens(parts: Parts) -> Controller | None:
         key = load_private_key(path)
     except (OSError, ValueError) as error:
         fail(PROGRAM, f"--service-account-private-key-file: {error}")
-    ca_bundle = content_of(parts.values, "root-ca-file") if parts.values["root-ca-file"] else b""
+    ca_bundle = read_flag_file(parts.values, "root-ca-file") if parts.values["root-ca-file"] else b""
     with_token = "kube-system/default" if parts.values["classic-tokens"] else ""
     return TokensController(parts.informers, parts.client, key, ca_bundle, system_rng(), with_token)
 
 
-def _signing(parts: Parts) -> Syncer | None:
+def _signing(parts: ControllerContext) -> ImperativeController | None:
     """Builds the CSR signer, with one CA for all signer names or one each. A signer without a CA signs nothing."""
     values = parts.values
-    general = _authority(values, "cluster-signing")
-    own = {signer: _authority(values, f"cluster-signing-{short}") for short, signer in SIGNERS.items()}
+    general = _load_ca(values, "cluster-signing")
+    own = {signer: _load_ca(values, f"cluster-signing-{short}") for short, signer in SIGNERS.items()}
     signer_cas = {signer: ca for signer, ca in own.items() if ca is not None}
     if general is not None and signer_cas:
         fail(PROGRAM, "--cluster-signing-cert-file: give it alone, or --cluster-signing-SIGNER-cert-file for each")
@@ -161,30 +161,32 @@ def _signing(parts: Parts) -> Syncer | None:
     return SigningController(parts.informers, parts.client, signer_cas, values["cluster-signing-duration"])
 
 
-def _autoscaler(parts: Parts) -> Syncer:
+def _autoscaler(parts: ControllerContext) -> ImperativeController:
     values, start = parts.values, "horizontal-pod-autoscaler"
-    startup_delays = Patience(values[f"{start}-cpu-initialization-period"], values[f"{start}-initial-readiness-delay"])
+    startup_delays = StartupDelays(
+        values[f"{start}-cpu-initialization-period"], values[f"{start}-initial-readiness-delay"]
+    )
     stabilization, tolerance = values[f"{start}-downscale-stabilization"], values[f"{start}-tolerance"]
     settings = AutoscalerSettings(values[f"{start}-sync-period"], stabilization, tolerance, startup_delays)
     return HorizontalPodAutoscalerController(parts.informers, parts.client, parts.recorder, settings)
 
 
-def _load_balancer(parts: Parts) -> Controller:
+def _load_balancer(parts: ControllerContext) -> Controller:
     given = parts.values["load-balancer-pool"]
     try:
-        return LoadBalancerController(parts.informers, Pool(given) if given else None)
+        return LoadBalancerController(parts.informers, LoadBalancerIPPool(given) if given else None)
     except ValueError as error:
         fail(PROGRAM, f"--load-balancer-pool: {error}")
 
 
-def _gateway(parts: Parts) -> Controller:
+def _gateway(parts: ControllerContext) -> Controller:
     """Only our own load balancer without a pool gives several Services the same addresses."""
-    pool, controllers = parts.values["load-balancer-pool"], chosen(parts.values["controllers"])
+    pool, controllers = parts.values["load-balancer-pool"], enabled_controllers(parts.values["controllers"])
     is_shared = not pool and "load-balancer-controller" in controllers
     return GatewayController(parts.informers, parts.client, parts.clock, is_shared=is_shared)
 
 
-def _authority(values: Values, prefix: str) -> CertificateAuthority | None:
+def _load_ca(values: Values, prefix: str) -> CertificateAuthority | None:
     certificate, key = values[f"{prefix}-cert-file"], values[f"{prefix}-key-file"]
     if not certificate and not key:
         return None
@@ -196,7 +198,7 @@ def _authority(values: Values, prefix: str) -> CertificateAuthority | None:
         fail(PROGRAM, f"--{prefix}-cert-file: {error}")
 
 
-def content_of(values: Values, flag: str) -> bytes:
+def read_flag_file(values: Values, flag: str) -> bytes:
     """Returns the contents of the file that a flag names. Exits if it cannot be read."""
     try:
         return Path(values[flag]).read_bytes()
@@ -204,118 +206,143 @@ def content_of(values: Values, flag: str) -> bytes:
         fail(PROGRAM, f"--{flag}: {values[flag]}: {error.strerror}")
 
 
-ENTRIES: dict[str, Launch] = {
-    "serviceaccount-token-controller": Launch(_tokens),
-    "serviceaccount-controller": Launch(_plain(ServiceAccountsController), account="service-account-controller"),
-    "root-ca-certificate-publisher-controller": Launch(
+ENTRIES: dict[str, ControllerDescriptor] = {
+    "serviceaccount-token-controller": ControllerDescriptor(_tokens),
+    "serviceaccount-controller": ControllerDescriptor(
+        _with_informers(ServiceAccountsController), account="service-account-controller"
+    ),
+    "root-ca-certificate-publisher-controller": ControllerDescriptor(
         lambda p: _root_ca(p, RootCaPublisher), account="root-ca-cert-publisher"
     ),
-    "kube-apiserver-serving-clustertrustbundle-publisher-controller": Launch(
+    "kube-apiserver-serving-clustertrustbundle-publisher-controller": ControllerDescriptor(
         lambda p: _root_ca(p, TrustBundlePublisher), 1, account="kube-apiserver-serving-clustertrustbundle-publisher"
     ),
-    "endpoints-controller": Launch(
-        _plain(EndpointsController),
+    "endpoints-controller": ControllerDescriptor(
+        _with_informers(EndpointsController),
         "concurrent-endpoint-syncs",
         account="endpoint-controller",
         events="endpoint-controller",
     ),
-    "endpointslice-controller": Launch(
-        _plain(EndpointSliceController), "concurrent-endpoint-syncs", events="endpoint-slice-controller"
+    "endpointslice-controller": ControllerDescriptor(
+        _with_informers(EndpointSliceController), "concurrent-endpoint-syncs", events="endpoint-slice-controller"
     ),
     # Upstream does not have these five.
-    "cluster-dns-controller": Launch(_plain(NodeServersController), 1, account="endpointslice-controller"),
-    "load-balancer-controller": Launch(_load_balancer, 1, events="service-controller"),
-    "ingress-controller": Launch(_plain(IngressController), 1),
-    "ingress-endpoints-controller": Launch(
-        lambda p: NodeServersController(p.informers, NAMESPACE, ()), 1, account="endpointslice-controller"
+    "cluster-dns-controller": ControllerDescriptor(
+        _with_informers(HostEndpointsController), 1, account="endpointslice-controller"
     ),
-    "gateway-controller": Launch(_gateway, 1),
-    "endpointslice-mirroring-controller": Launch(
-        _plain(EndpointSliceMirroringController), account="endpointslicemirroring-controller"
+    "load-balancer-controller": ControllerDescriptor(_load_balancer, 1, events="service-controller"),
+    "ingress-controller": ControllerDescriptor(_with_informers(IngressController), 1),
+    "ingress-endpoints-controller": ControllerDescriptor(
+        lambda p: HostEndpointsController(p.informers, NAMESPACE, ()), 1, account="endpointslice-controller"
     ),
-    "replicaset-controller": Launch(_plain(ReplicaSetController), "concurrent-replicaset-syncs"),
-    "replicationcontroller-controller": Launch(
+    "gateway-controller": ControllerDescriptor(_gateway, 1),
+    "endpointslice-mirroring-controller": ControllerDescriptor(
+        _with_informers(EndpointSliceMirroringController), account="endpointslicemirroring-controller"
+    ),
+    "replicaset-controller": ControllerDescriptor(_with_informers(ReplicaSetController), "concurrent-replicaset-syncs"),
+    "replicationcontroller-controller": ControllerDescriptor(
         lambda p: ReplicaSetController(p.informers, REPLICATION_CONTROLLERS),
         account="replication-controller",
         events="replication-controller",
     ),
-    "deployment-controller": Launch(_plain(DeploymentController), "concurrent-deployment-syncs"),
-    "daemonset-controller": Launch(
-        _plain(DaemonSetController), "concurrent-daemonset-syncs", account="daemon-set-controller"
+    "deployment-controller": ControllerDescriptor(_with_informers(DeploymentController), "concurrent-deployment-syncs"),
+    "daemonset-controller": ControllerDescriptor(
+        _with_informers(DaemonSetController), "concurrent-daemonset-syncs", account="daemon-set-controller"
     ),
-    "statefulset-controller": Launch(_plain(StatefulSetController), "concurrent-statefulset-syncs"),
-    "disruption-controller": Launch(_asking(DisruptionController), events="controllermanager"),
-    "job-controller": Launch(_plain(JobController), "concurrent-job-syncs"),
-    "cronjob-controller": Launch(_plain(CronJobController), "concurrent-cron-job-syncs"),
-    "ttl-after-finished-controller": Launch(_plain(TtlAfterFinishedController)),
-    "horizontal-pod-autoscaler-controller": Launch(
+    "statefulset-controller": ControllerDescriptor(
+        _with_informers(StatefulSetController), "concurrent-statefulset-syncs"
+    ),
+    "disruption-controller": ControllerDescriptor(_with_client(DisruptionController), events="controllermanager"),
+    "job-controller": ControllerDescriptor(_with_informers(JobController), "concurrent-job-syncs"),
+    "cronjob-controller": ControllerDescriptor(_with_informers(CronJobController), "concurrent-cron-job-syncs"),
+    "ttl-after-finished-controller": ControllerDescriptor(_with_informers(TtlAfterFinishedController)),
+    "horizontal-pod-autoscaler-controller": ControllerDescriptor(
         _autoscaler,
         "concurrent-horizontal-pod-autoscaler-syncs",
         account="horizontal-pod-autoscaler",
         events="horizontal-pod-autoscaler",
     ),
-    "namespace-controller": Launch(_asking(NamespaceController), "concurrent-namespace-syncs"),
-    "garbage-collector-controller": Launch(
+    "namespace-controller": ControllerDescriptor(_with_client(NamespaceController), "concurrent-namespace-syncs"),
+    "garbage-collector-controller": ControllerDescriptor(
         lambda p: GarbageCollector(p.client, p.clock, p.recorder, p.informers),
         "concurrent-gc-syncs",
         account="generic-garbage-collector",
     ),
-    "node-ipam-controller": Launch(_ipam, MANY, account="node-controller", events="cidrAllocator"),
-    "node-lifecycle-controller": Launch(_lifecycle, MANY, account="node-controller", events="node-controller"),
-    "ttl-controller": Launch(_plain(ObjectTtlController)),
-    "taint-eviction-controller": Launch(_plain(TaintEvictionController), MANY, account="node-controller"),
-    "device-taint-eviction-controller": Launch(
-        _plain(DeviceTaintEvictionController), "concurrent-device-taint-eviction-syncs"
+    "node-ipam-controller": ControllerDescriptor(
+        _ipam, MANY_WORKERS, account="node-controller", events="cidrAllocator"
     ),
-    "pod-garbage-collector-controller": Launch(
+    "node-lifecycle-controller": ControllerDescriptor(
+        _lifecycle, MANY_WORKERS, account="node-controller", events="node-controller"
+    ),
+    "ttl-controller": ControllerDescriptor(_with_informers(ObjectTtlController)),
+    "taint-eviction-controller": ControllerDescriptor(
+        _with_informers(TaintEvictionController), MANY_WORKERS, account="node-controller"
+    ),
+    "device-taint-eviction-controller": ControllerDescriptor(
+        _with_informers(DeviceTaintEvictionController), "concurrent-device-taint-eviction-syncs"
+    ),
+    "pod-garbage-collector-controller": ControllerDescriptor(
         lambda p: PodGcController(p.informers, p.client, p.values["terminated-pod-gc-threshold"]),
         1,
         account="pod-garbage-collector",
     ),
-    "persistentvolumeclaim-protection-controller": Launch(
-        _asking(protection.ClaimProtectionController), account="pvc-protection-controller"
+    "persistentvolumeclaim-protection-controller": ControllerDescriptor(
+        _with_client(storage_protection.ClaimProtectionController), account="pvc-protection-controller"
     ),
-    "persistentvolume-binder-controller": Launch(
-        _plain(PersistentVolumeBinder), account="persistent-volume-binder", events="persistentvolume-controller"
+    "persistentvolume-binder-controller": ControllerDescriptor(
+        _with_informers(PersistentVolumeBinder),
+        account="persistent-volume-binder",
+        events="persistentvolume-controller",
     ),
-    "resourceclaim-controller": Launch(
-        _plain(ResourceClaimController), MANY, account="resource-claim-controller", events="resource_claim"
+    "resourceclaim-controller": ControllerDescriptor(
+        _with_informers(ResourceClaimController),
+        MANY_WORKERS,
+        account="resource-claim-controller",
+        events="resource_claim",
     ),
-    "ephemeral-volume-controller": Launch(_plain(EphemeralVolumeController), events="ephemeral_volume"),
-    "persistentvolume-attach-detach-controller": Launch(
-        _plain(AttachDetachController), account="attachdetach-controller", events="attachdetach-controller"
+    "ephemeral-volume-controller": ControllerDescriptor(
+        _with_informers(EphemeralVolumeController), events="ephemeral_volume"
     ),
-    "persistentvolume-expander-controller": Launch(
-        _plain(ExpandController), 1, account="expand-controller", events="volume_expand"
+    "persistentvolume-attach-detach-controller": ControllerDescriptor(
+        _with_informers(AttachDetachController), account="attachdetach-controller", events="attachdetach-controller"
+    ),
+    "persistentvolume-expander-controller": ControllerDescriptor(
+        _with_informers(ExpandController), 1, account="expand-controller", events="volume_expand"
     ),
     # Upstream does not have this one.
-    "node-folder-provisioner-controller": Launch(
-        _plain(NodeFolderProvisioner), account="node-folder-provisioner", events=PROVISIONER
+    "node-folder-provisioner-controller": ControllerDescriptor(
+        _with_informers(LocalPathProvisioner), account="node-folder-provisioner", events=PROVISIONER
     ),
-    "persistentvolume-protection-controller": Launch(
-        _plain(protection.VolumeProtectionController), 1, account="pv-protection-controller"
+    "persistentvolume-protection-controller": ControllerDescriptor(
+        _with_informers(storage_protection.VolumeProtectionController), 1, account="pv-protection-controller"
     ),
-    "volumeattributesclass-protection-controller": Launch(_plain(protection.AttributesClassProtectionController), 1),
-    "service-cidr-controller": Launch(
+    "volumeattributesclass-protection-controller": ControllerDescriptor(
+        _with_informers(storage_protection.AttributesClassProtectionController), 1
+    ),
+    "service-cidr-controller": ControllerDescriptor(
         lambda p: ServiceCidrController(p.informers, p.client, p.clock), 1, account="service-cidrs-controller"
     ),
-    "storage-version-migrator-controller": Launch(lambda p: StorageVersionMigrator(p.informers, p.client, p.clock)),
-    "resourcequota-controller": Launch(_asking(ResourceQuotaController)),
-    "certificatesigningrequest-approving-controller": Launch(
-        _asking(ApprovalController), account="certificate-controller"
+    "storage-version-migrator-controller": ControllerDescriptor(
+        lambda p: StorageVersionMigrator(p.informers, p.client, p.clock)
     ),
-    "certificatesigningrequest-signing-controller": Launch(_signing, account="certificate-controller"),
-    "certificatesigningrequest-cleaner-controller": Launch(_plain(RequestCleaner), 1, account="certificate-controller"),
-    "podcertificaterequest-cleaner-controller": Launch(
-        lambda p: RequestCleaner(p.informers, POD_REQUESTS), 1, account="podcertificaterequestcleaner"
+    "resourcequota-controller": ControllerDescriptor(_with_client(ResourceQuotaController)),
+    "certificatesigningrequest-approving-controller": ControllerDescriptor(
+        _with_client(ApprovalController), account="certificate-controller"
     ),
-    "validatingadmissionpolicy-status-controller": Launch(_asking(PolicyStatusController)),
-    "bootstrap-signer-controller": Launch(_asking(BootstrapSigner), 1, account="bootstrap-signer"),
-    "token-cleaner-controller": Launch(_plain(TokenCleaner), 1, account="token-cleaner"),
+    "certificatesigningrequest-signing-controller": ControllerDescriptor(_signing, account="certificate-controller"),
+    "certificatesigningrequest-cleaner-controller": ControllerDescriptor(
+        _with_informers(CsrCleaner), 1, account="certificate-controller"
+    ),
+    "podcertificaterequest-cleaner-controller": ControllerDescriptor(
+        lambda p: CsrCleaner(p.informers, POD_REQUESTS), 1, account="podcertificaterequestcleaner"
+    ),
+    "validatingadmissionpolicy-status-controller": ControllerDescriptor(_with_client(PolicyStatusController)),
+    "bootstrap-signer-controller": ControllerDescriptor(_with_client(BootstrapSigner), 1, account="bootstrap-signer"),
+    "token-cleaner-controller": ControllerDescriptor(_with_informers(TokenCleaner), 1, account="token-cleaner"),
 }
 
 
-def chosen(wanted: tuple[str, ...]) -> list[str]:
+def enabled_controllers(wanted: tuple[str, ...]) -> list[str]:
     """Returns the controllers that --controllers enables; * omits those off by default. Exits on an unknown name."""
     named = {name.removeprefix("-") for name in wanted} - {"*"}
     if unknown := named - ENTRIES.keys():
@@ -324,7 +351,7 @@ def chosen(wanted: tuple[str, ...]) -> list[str]:
     return [name for name in ENTRIES if f"-{name}" not in wanted and (name in on or name in wanted)]
 
 
-class Manager:
+class ControllerManager:
     """Creates the enabled controllers and runs them with shared informers."""
 
     def __init__(
@@ -332,22 +359,22 @@ class Manager:
     ) -> None:
         """`of_account` returns the client with which an account of kube-system writes; reads always use `client`."""
         self._recorders = [EventRecorder(client, "controllermanager", "", clock)]
-        self._informers = Informers(client, clock, self._recorders[0])
+        self._informers = InformerFactory(client, clock, self._recorders[0])
         self.runners: list[ControllerRunner] = []
         #: Those that watch kinds which come and go.
         self._followers: list[GarbageCollector | GatewayController] = []
-        for name in chosen(values["controllers"]):
+        for name in enabled_controllers(values["controllers"]):
             entry = ENTRIES[name]
             own = client if of_account is None else of_account(entry.account or name)
             recorder = EventRecorder(own, entry.events or name, "", clock)
-            controller = entry.build(Parts(values, own, self._informers, clock, recorder))
+            controller = entry.build(ControllerContext(values, own, self._informers, clock, recorder))
             if controller is None:
                 continue
             if isinstance(controller, GarbageCollector | GatewayController):
                 self._followers.append(controller)
             workers = entry.workers if isinstance(entry.workers, int) else int(values[entry.workers])
             self._recorders.append(recorder)
-            executor = Executor(own, self._informers, recorder, clock)
+            executor = PlanExecutor(own, self._informers, recorder, clock)
             self.runners.append(ControllerRunner(controller, executor, clock, workers))
 
     async def run(self) -> None:
@@ -363,10 +390,10 @@ class Manager:
         finally:
             # After a host's sleep its network may return later than the time: events wait longer than controllers run.
             for task in recorder_tasks:
-                asyncio.get_running_loop().call_later(TELLING_SECONDS, task.cancel)
+                asyncio.get_running_loop().call_later(EVENT_FLUSH_SECONDS, task.cancel)
 
 
-async def control(make: Callable[[], Manager], clock: Clock) -> None:
+async def control(make: Callable[[], ControllerManager], clock: Clock) -> None:
     """Runs the controllers forever, and restarts them when the system clock jumps, since they keep wall-clock times."""
     while True:
         await first_of(make().run(), clock_changed(clock))

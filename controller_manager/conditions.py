@@ -9,7 +9,7 @@ from apimachinery import timestamps
 from controller_manager.views import Condition, condition
 from kubeclient.plan import Action, merge_status
 
-_SAID = ("status", "reason", "message", "observedGeneration")
+_COMPARED_FIELDS = ("status", "reason", "message", "observedGeneration")
 
 
 def to_json(conditions: Sequence[Condition]) -> list[dict[str, Any]]:
@@ -28,7 +28,7 @@ def status_change(found: Any, collection: str, new: Any) -> list[Action]:
 def set_condition(conditions: Sequence[Condition], new: Condition, now: float) -> list[Condition]:
     """Replaces the condition of the same type, unless it says the same already."""
     old = condition(conditions, new.type)
-    if old is not None and all(getattr(old, part) == getattr(new, part) for part in _SAID):
+    if old is not None and all(getattr(old, part) == getattr(new, part) for part in _COMPARED_FIELDS):
         return list(conditions)
     since = old.lastTransitionTime if old is not None and old.status == new.status else timestamps.format(now)
     new = msgspec.structs.replace(new, lastTransitionTime=since)

@@ -13,7 +13,7 @@ RBAC = "rbac.authorization.k8s.io"
 ROLES = f"/apis/{RBAC}/v1/clusterroles"
 _PREFIX = "system:controller:"
 #: Account in kube-system -> (verb, group, resources).
-RIGHTS: dict[str, tuple[tuple[str, str, str], ...]] = {
+EXTRA_PERMISSIONS: dict[str, tuple[tuple[str, str, str], ...]] = {
     # These three read objects from the store before they write.
     "certificate-controller": (("get", "", "nodes"),),
     "node-controller": (("get", "coordination.k8s.io", "leases"),),
@@ -55,10 +55,10 @@ def additions(present: Iterable[Obj], labels: dict[str, str]) -> Iterator[tuple[
     `present` are the apiserver's ClusterRoles.
     """
     rules = {name: list(_patches(one)) for one in present if (name := one["metadata"]["name"]).startswith(_PREFIX)}
-    for account in sorted({name.removeprefix(_PREFIX) for name in rules} | RIGHTS.keys()):
+    for account in sorted({name.removeprefix(_PREFIX) for name in rules} | EXTRA_PERMISSIONS.keys()):
         more = [
             {"apiGroups": [group], "resources": names.split(), "verbs": [verb]}
-            for verb, group, names in RIGHTS.get(account, ())
+            for verb, group, names in EXTRA_PERMISSIONS.get(account, ())
         ]
         if wanted := [*rules.get(_PREFIX + account, ()), *more]:
             name = f"skiff:controller:{account}"

@@ -13,7 +13,7 @@ import msgspec
 from msgspec import Struct
 
 from component_base.rng import spelled
-from controller_manager.ownership import OwnerKind
+from controller_manager.ownership import ControllerOwner
 from kubeclient.informer import Informer
 from kubeclient.plan import Action, Create, Delete, Patch
 from kubeclient.views import Meta
@@ -28,7 +28,7 @@ class ControllerRevision(Struct, frozen=True):
 
 
 @dataclass(frozen=True, slots=True)
-class History:
+class RevisionHistory:
     """The name and hash of an owner's current ControllerRevision, and its other revisions, oldest first."""
 
     name: str
@@ -56,13 +56,13 @@ def digest(data: dict[str, Any], collisions: int) -> str:
 
 
 def record(
-    owner: OwnerKind,
+    owner: ControllerOwner,
     template: msgspec.Raw,
     owned: Sequence[ControllerRevision],
     revisions: Informer[ControllerRevision],
     collisions: int | None,
     hash_label: str,
-) -> History:
+) -> RevisionHistory:
     """Returns the revision history, with the writes that make the newest ControllerRevision match the template."""
     data, collisions = template_patch(template), collisions or 0
     ordered = sorted(owned, key=lambda r: (r.revision, r.metadata.creationTimestamp or "", r.metadata.name))
@@ -78,7 +78,7 @@ def record(
         name = kept.metadata.name
         hashed = kept.metadata.labels.get(hash_label, name.rpartition("-")[2])
         twins = frozenset(r.metadata.labels.get(hash_label, "") for r in same[:-1]) - {"", hashed}
-        return History(name, hashed, collisions, tuple(actions), others, twins)
+        return RevisionHistory(name, hashed, collisions, tuple(actions), others, twins)
     while revisions.get(f"{owner.meta.namespace}/{owner.meta.name[:223]}-{digest(data, collisions)}") is not None:
         collisions += 1
     hashed = digest(data, collisions)
@@ -89,7 +89,7 @@ def record(
     kind = {"apiVersion": "apps/v1", "kind": "ControllerRevision"}
     body = {**kind, "metadata": meta, "data": data, "revision": newest + 1}
     create = Create(f"/apis/apps/v1/namespaces/{owner.meta.namespace}/controllerrevisions", body)
-    return History(name, hashed, collisions, (create,), others)
+    return RevisionHistory(name, hashed, collisions, (create,), others)
 
 
 def outdated(old: Sequence[ControllerRevision], live: set[str], limit: int | None) -> list[Action]:

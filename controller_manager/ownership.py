@@ -6,7 +6,7 @@ from typing import Any, Protocol, TypeVar
 
 from kubeclient.events import reference_to
 from kubeclient.informer import Informer
-from kubeclient.plan import Announce, Patch
+from kubeclient.plan import OutcomeEvents, Patch
 from kubeclient.rest import STRATEGIC
 from kubeclient.views import LabelSelector, Meta
 
@@ -20,7 +20,7 @@ T = TypeVar("T", bound=Owned)
 
 
 @dataclass(frozen=True, slots=True)
-class OwnerKind:
+class ControllerOwner:
     """An owning object, such as a ReplicaSet. Builds its ownerReferences, Events and pods."""
 
     api_version: str
@@ -41,15 +41,15 @@ class OwnerKind:
         return reference_to(self.api_version, self.kind, self.meta)
 
     @property
-    def makes(self) -> Announce:
+    def makes(self) -> OutcomeEvents:
         """The SuccessfulCreate and FailedCreate Events for the owner's pods."""
         done, failed = ("SuccessfulCreate", "Created pod: {name}"), ("FailedCreate", "Error creating: {error}")
-        return Announce(self.event_reference(), done, failed)
+        return OutcomeEvents(self.event_reference(), done, failed)
 
     @property
-    def removes(self) -> Announce:
+    def removes(self) -> OutcomeEvents:
         done, failed = ("SuccessfulDelete", "Deleted pod: {name}"), ("FailedDelete", "Error deleting: {error}")
-        return Announce(self.event_reference(), done, failed)
+        return OutcomeEvents(self.event_reference(), done, failed)
 
     def pod(self, template: dict[str, Any], **metadata: Any) -> dict[str, Any]:
         """A pod from a template, with other `metadata` where given; the apiserver completes its name."""
@@ -61,7 +61,7 @@ class OwnerKind:
 
 
 def claim(
-    owner: OwnerKind, selector: LabelSelector, candidates: Iterable[T], collection: str
+    owner: ControllerOwner, selector: LabelSelector, candidates: Iterable[T], collection: str
 ) -> tuple[list[T], list[Patch]]:
     """The objects that the owner controls, and the patches that adopt or release others.
 
@@ -126,6 +126,6 @@ def controlled(informer: Informer[T], owner: Meta) -> list[T]:
     return informer.indexed("controller", f"{owner.namespace}/{owner.uid}")
 
 
-def nearby(informer: Informer[T], owner: Meta) -> list[T]:
+def owned_and_orphans(informer: Informer[T], owner: Meta) -> list[T]:
     """Returns the objects that `owner` controls, and the orphans in its namespace that it might adopt."""
     return controlled(informer, owner) + informer.indexed("controller", f"{owner.namespace}/")

@@ -21,15 +21,15 @@ from apimachinery import Obj
 from apimachinery.errors import StatusError, modified, tolerate
 from apimachinery.quantity import canonical
 from apimachinery.resources import ResourceInfo
-from controller_manager.views import Listed, Pod, ResourceQuota, Service
+from controller_manager.views import ObjectList, Pod, ResourceQuota, Service
 from kinds.core import quota
-from kinds.podspec.resources import Amounts, add, amounts
+from kinds.podspec.resources import ResourceList, add, amounts
 from kubeclient import discovery
-from kubeclient.agreements.devices import DEVICE_CLASSES
-from kubeclient.agreements.volumes import CLAIMS, Claim
-from kubeclient.informer import SLICE, Informer, Informers
+from kubeclient.contracts.devices import DEVICE_CLASSES
+from kubeclient.contracts.volumes import CLAIMS, PersistentVolumeClaim
+from kubeclient.informer import SLICE, Informer, InformerFactory
 from kubeclient.rest import RestClient
-from kubeclient.runner import Syncer
+from kubeclient.runner import ImperativeController
 
 RECOUNT_SECONDS = 30.0
 RECOUNT_PODS_SECONDS = 300.0
@@ -38,7 +38,7 @@ MANY, REST_SECONDS = 500, 0.0002
 #: So often a cautious write is tried before all is counted again.
 ATTEMPTS = 10
 #: The uid and usage of objects by the hash of their JSON.
-Usages = dict[int, tuple[str, Amounts]]
+Usages = dict[int, tuple[str, ResourceList]]
 
 
 class _Count(msgspec.Struct):
@@ -48,17 +48,17 @@ class _Count(msgspec.Struct):
     spec: Obj | None = None
     usages: Usages = {}
     #: What counted objects no longer use, and the status still includes.
-    freed: Amounts = {}
+    freed: ResourceList = {}
 
 
-class ResourceQuotaController(Syncer):
+class ResourceQuotaController(ImperativeController):
     name = "resourcequota"
 
-    def __init__(self, informers: Informers, client: RestClient) -> None:
+    def __init__(self, informers: InformerFactory, client: RestClient) -> None:
         self._client = client
         self._quotas = informers.of("/api/v1/resourcequotas", ResourceQuota)
         self._pods = informers.of("/api/v1/pods", Pod)
-        self._claims = informers.of(CLAIMS, Claim)
+        self._claims = informers.of(CLAIMS, PersistentVolumeClaim)
         self._services = informers.of("/api/v1/services", Service)
         self._informers = informers
         #: The informers whose delete events trigger a recalculation. Each disappears with its kind.
@@ -75,7 +75,7 @@ class ResourceQuotaController(Syncer):
                 return
             enqueue((new or old).metadata.key)  # type: ignore[union-attr]
 
-        def size(claim: Claim) -> tuple[object, ...]:
+        def size(claim: PersistentVolumeClaim) -> tuple[object, ...]:
             return claim.spec.resources, claim.status.capacity, claim.attributes_classes
 
         self._enqueue = enqueue
@@ -123,7 +123,7 @@ class ResourceQuotaController(Syncer):
             served = {f"count/{r.group_resource}": r for r in await discovery.resources(self._client) if r.namespaced}
             named = [one for name, one in served.items() if name in custom]
             kinds += [ResourceInfo(r.group, r.version, r.kind, r.plural, namespaced=True) for r in named]
-        used: Amounts = {name: quota.ZERO for name in hard}
+        used: ResourceList = {name: quota.ZERO for name in hard}
         last, usages = last if last.spec == stored.get("spec") else _Count(), Usages()
         list_errors: dict[str, StatusError] = {}
         for info in kinds:
@@ -142,7 +142,7 @@ class ResourceQuotaController(Syncer):
                 mark = hash((info.group_resource, text := bytes(raw), b'"deletionTimestamp"' in text and now))
                 if (known := last.usages.get(mark)) is None:
                     item = msgspec.json.decode(text)
-                    known = item["metadata"].get("uid", ""), usage_of(stored, info, item, now, quota.ALONE)
+                    known = item["metadata"].get("uid", ""), usage_of(stored, info, item, now, quota.EMPTY_CONTEXT)
                 usages[mark] = known
                 add(used, known[1])
                 if number % SLICE == 0:
@@ -162,7 +162,7 @@ class ResourceQuotaController(Syncer):
             raise modified("resourcequotas", "", found.metadata.name)
         return RECOUNT_PODS_SECONDS if not custom and all(info.plural == "pods" for info in kinds) else RECOUNT_SECONDS
 
-    async def _give_back(self, path: str, counted: Obj, used: Amounts, freed: Amounts) -> bool:
+    async def _give_back(self, path: str, counted: Obj, used: ResourceList, freed: ResourceList) -> bool:
         """Reads and writes without a count in between, which leaves admission little time to come first."""
         for _ in range(ATTEMPTS):
             stored = await self._client.get(path)
@@ -170,7 +170,7 @@ class ResourceQuotaController(Syncer):
                 return True
         return False
 
-    async def _write(self, path: str, stored: Obj, used: Amounts, freed: Amounts | None) -> bool:
+    async def _write(self, path: str, stored: Obj, used: ResourceList, freed: ResourceList | None) -> bool:
         """False if the quota has changed since it was read. With `freed`, the usage falls by no more than that."""
         hard, before = (stored.get("spec") or {}).get("hard") or {}, (stored.get("status") or {}).get("used") or {}
         least = {} if freed is None else _less(amounts(before), freed)
@@ -184,24 +184,26 @@ class ResourceQuotaController(Syncer):
         return False
 
     async def _count_devices(
-        self, stored: Obj, info: ResourceInfo, claims: list[Obj], used: Amounts, now: float
+        self, stored: Obj, info: ResourceInfo, claims: list[Obj], used: ResourceList, now: float
     ) -> None:
         """The usage of these claims also depends on other objects, so it is not remembered."""
         path = f"/api/v1/namespaces/{stored['metadata']['namespace']}/pods"
-        pods = map(msgspec.json.decode, await self._items(path) if any(map(quota.served_pod, claims)) else ())
+        pods = map(msgspec.json.decode, await self._items(path) if any(map(quota.owner_pod, claims)) else ())
         classes = [*map(msgspec.json.decode, await self._items(DEVICE_CLASSES))]
-        around = quota.Around(classes, {one["metadata"]["name"]: one for one in pods}.get, partial(tuple, claims))
+        around = quota.ResourceClaimContext(
+            classes, {one["metadata"]["name"]: one for one in pods}.get, partial(tuple, claims)
+        )
         for claim in claims:
             add(used, usage_of(stored, info, claim, now, around))
 
     async def _items(self, path: str) -> Sequence[msgspec.Raw]:
         """None if the apiserver does not serve the kind: --runtime-config may switch it off."""
         with tolerate(404):
-            return msgspec.json.decode(await self._client.get_bytes(path), type=Listed[msgspec.Raw]).items or ()
+            return msgspec.json.decode(await self._client.get_bytes(path), type=ObjectList[msgspec.Raw]).items or ()
         return ()
 
 
-def _freed(last: _Count, usages: Usages, names: Iterable[str]) -> Amounts:
+def _freed(last: _Count, usages: Usages, names: Iterable[str]) -> ResourceList:
     """What was still to be given back, and what the objects of the last count have stopped using."""
     freed, present = dict(last.freed), dict(usages.values())
     for mark in last.usages.keys() - usages.keys():
@@ -210,7 +212,7 @@ def _freed(last: _Count, usages: Usages, names: Iterable[str]) -> Amounts:
     return {name: freed[name] for name in names if name in freed}
 
 
-def _less(whole: Amounts, part: Amounts) -> Amounts:
+def _less(whole: ResourceList, part: ResourceList) -> ResourceList:
     return {name: max(one - part.get(name, quota.ZERO), quota.ZERO) for name, one in whole.items()}
 
 
@@ -231,7 +233,9 @@ def uncounted(hard: Iterable[str], kinds: Iterable[ResourceInfo]) -> set[str]:
     return {name for name in hard if name.startswith("count/") and "." in name} - known
 
 
-def usage_of(stored: Obj, info: ResourceInfo, item: Obj, now: float, around: quota.Around) -> Amounts:
+def usage_of(
+    stored: Obj, info: ResourceInfo, item: Obj, now: float, around: quota.ResourceClaimContext
+) -> ResourceList:
     """The usage of an object, as far as the quota limits it."""
     hard = (stored.get("spec") or {}).get("hard") or {}
     if not quota.covers(stored, hard, info.group, info.plural, item):

@@ -15,7 +15,7 @@ from component_base.clock import Clock
 from component_base.tasks import spawn
 from controller_manager.views import AnyObject, Condition, ConditionsOnly
 from kinds.networking.service_ranges import contains, has_address, networks
-from kubeclient.informer import Informer, Informers
+from kubeclient.informer import Informer, InformerFactory
 from kubeclient.plan import NOTHING, Patch, Plan
 from kubeclient.rest import RestClient
 from kubeclient.runner import Controller
@@ -50,7 +50,7 @@ class ServiceCidrController(Controller):
 
     name = "service-cidr-controller"
 
-    def __init__(self, informers: Informers, client: RestClient, clock: Clock) -> None:
+    def __init__(self, informers: InformerFactory, client: RestClient, clock: Clock) -> None:
         self._client = client
         self._clock = clock
         self._ranges = informers.of(SERVICE_CIDRS, ServiceCIDR)
@@ -86,7 +86,7 @@ class ServiceCidrController(Controller):
             return NOTHING
         meta = found.metadata
         if meta.deletionTimestamp is None:
-            return Plan([settled(meta, found.status.conditions, now)])
+            return Plan([readiness_patches(meta, found.status.conditions, now)])
         if FINALIZER not in meta.finalizers:
             return NOTHING
         if self._is_needed(found):
@@ -111,7 +111,7 @@ class ServiceCidrController(Controller):
         return any(has_address(network, one) for one in orphans for network in alone)
 
 
-def settled(meta: Meta, conditions: list[Condition], now: float) -> list[Patch]:
+def readiness_patches(meta: Meta, conditions: list[Condition], now: float) -> list[Patch]:
     """Returns the patches that give a ServiceCIDR its finalizer and Ready condition, if missing."""
     found = _condition(meta, conditions, _READY, now)
     if FINALIZER in meta.finalizers:

@@ -15,21 +15,21 @@ from apimachinery import Obj, timestamps
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
 from controller_manager.conditions import set_condition, to_json
-from controller_manager.views import DEFINITIONS, Condition, ConditionsOnly, is_true
+from controller_manager.views import CRDS, Condition, ConditionsOnly, is_true
 from kubeclient import discovery
-from kubeclient.informer import METADATA_LIST, Informers
+from kubeclient.informer import METADATA_LIST, InformerFactory
 from kubeclient.rest import MERGE, RestClient
-from kubeclient.runner import Syncer
+from kubeclient.runner import ImperativeController
 from kubeclient.views import Meta
 
 MIGRATIONS = "/apis/storagemigration.k8s.io/v1/storageversionmigrations"
-NEEDED = ["update", "patch", "list"]
+REQUIRED_VERBS = ["update", "patch", "list"]
 #: Discovery may not know a new custom resource yet.
-PATIENCE_SECONDS = 60.0
+DISCOVERY_TIMEOUT_SECONDS = 60.0
 #: Objects that are listed at once.
 PAGE = 500
 #: Status codes that are retried; other errors fail the migration.
-PASSING = frozenset({429, 500, 503, 504})
+TRANSIENT_CODES = frozenset({429, 500, 503, 504})
 
 
 class _Resource(Struct, frozen=True):
@@ -62,10 +62,10 @@ class Migration(Struct, frozen=True):
         return self.has("Succeeded") or self.has("Failed")
 
 
-class StorageVersionMigrator(Syncer):
+class StorageVersionMigrator(ImperativeController):
     name = "storage-version-migrator-controller"
 
-    def __init__(self, informers: Informers, client: RestClient, clock: Clock) -> None:
+    def __init__(self, informers: InformerFactory, client: RestClient, clock: Clock) -> None:
         self._client = client
         self._clock = clock
         self._migrations = informers.of(MIGRATIONS, Migration)
@@ -81,25 +81,27 @@ class StorageVersionMigrator(Syncer):
         listed.sort(key=lambda one: (not one.has("Running"), one.metadata.creationTimestamp or "", one.metadata.name))
         for one in listed:
             if one.is_over and one.has("Running"):
-                await self._tell_definition(one)
+                await self._update_crd_status(one)
                 await self._write(one, Condition("Running", "False", "MigrationCompleted", "Migration completed"))
         if not (waiting := [one for one in listed if not one.is_over]):
             return None
         one = waiting[0]
         if not one.has("Running"):
-            await self._tell_definition(one)
+            await self._update_crd_status(one)
             await self._write(one, _running())
             return None
         wanted = one.spec.resource
         served = await discovery.resources(self._client)
         resource = next((r for r in served if (r.plural, r.group) == (wanted.resource, wanted.group)), None)
         if resource is None:
-            if now < timestamps.parse_or(one.metadata.creationTimestamp, 0.0) + PATIENCE_SECONDS:
+            if now < timestamps.parse_or(one.metadata.creationTimestamp, 0.0) + DISCOVERY_TIMEOUT_SECONDS:
                 return 5.0
             await self._fail(one, "resource does not exist in discovery")
-        elif not set(NEEDED) <= set(resource.verbs):
+        elif not set(REQUIRED_VERBS) <= set(resource.verbs):
             name = f"{resource.api_version}, Resource={resource.plural}"
-            await self._fail(one, f'resource "{name}" does not support discovery operations: [{" ".join(NEEDED)}]')
+            await self._fail(
+                one, f'resource "{name}" does not support discovery operations: [{" ".join(REQUIRED_VERBS)}]'
+            )
         elif not one.status.resourceVersion:
             present = await self._page(resource, {"limit": "1"})
             await self._write(one, revision=present["metadata"]["resourceVersion"])
@@ -121,7 +123,7 @@ class StorageVersionMigrator(Syncer):
                         await self._client.patch(resource.path(meta.get("namespace", ""), meta["name"]), body, MERGE)
                     except StatusError as error:
                         # A 404 without details is about the version: the next round finds one that is served.
-                        if error.code in PASSING or (error.code == 404 and not error.details):
+                        if error.code in TRANSIENT_CODES or (error.code == 404 and not error.details):
                             await self._write(one, _running(total - done, total, f": {error}"))
                             raise
                         if error.code not in {404, 409}:  # changed or deleted since
@@ -150,12 +152,12 @@ class StorageVersionMigrator(Syncer):
         body = {"metadata": {"resourceVersion": one.metadata.resourceVersion}, "status": status}
         return convert(await self._client.patch(f"{MIGRATIONS}/{one.metadata.name}/status", body, MERGE), Migration)
 
-    async def _tell_definition(self, one: Migration) -> None:
+    async def _update_crd_status(self, one: Migration) -> None:
         """Says in a custom resource's definition that its objects are migrated, or are now all stored in one version.
 
         Unlike upstream, a failed migration leaves the stored versions: removing one of them would lose objects.
         """
-        path = f"{DEFINITIONS}/{one.group_resource}"
+        path = f"{CRDS}/{one.group_resource}"
         if (crd := await self._client.find(path)) is None:
             return
         meta, listed = crd["metadata"], crd["status"].get("conditions") or []

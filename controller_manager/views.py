@@ -9,14 +9,14 @@ import msgspec
 from msgspec import Struct
 
 from apimachinery import timestamps
-from apimachinery.integers import natural
+from apimachinery.integers import parse_unsigned
 from kinds.podspec import node_matching
 from kinds.podspec.node_matching import NodeSelector, Toleration
 from kubeclient import views
-from kubeclient.agreements.devices import PodClaim, PodClaimStatus
+from kubeclient.contracts.devices import PodClaim, PodClaimStatus
 from kubeclient.views import ClaimSource, EndpointConditions, Hints, LabelSelector, Meta
 
-DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
+CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 T = TypeVar("T")
 _NOTHING: dict[str, str] = {}
 
@@ -31,7 +31,7 @@ class AnyObject(Struct, frozen=True, gc=False):
         msgspec.structs.force_setattr(self.metadata, "annotations", _NOTHING)
 
 
-class Listed(Struct, Generic[T], frozen=True):
+class ObjectList(Struct, Generic[T], frozen=True):
     """The response to a list request."""
 
     items: list[T] | None = None
@@ -468,5 +468,5 @@ def scaled(value: int | str, total: int, *, round_up: bool) -> int:
     """Resolves an integer or a percentage of `total`, such as "25%". Validation has rejected all other strings."""
     if isinstance(value, int):
         return value
-    product = (natural(value.removesuffix("%")) or 0) * total
+    product = (parse_unsigned(value.removesuffix("%")) or 0) * total
     return -(-product // 100) if round_up else product // 100

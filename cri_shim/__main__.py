@@ -8,11 +8,11 @@ from urllib.parse import urlsplit
 
 from component_base import logs, tasks
 from component_base.flags import Flag, FlagSet, Values, fail, parse_mapping
-from component_base.http2.host import Http2Host
+from component_base.http2.host import GrpcServer
 from component_base.rpc import RpcError, RpcService
 from component_base.task_groups import side_tasks
 from cri_shim.image_service import ImageService
-from cri_shim.leftovers import remove_leftovers
+from cri_shim.orphan_cleanup import remove_leftovers
 from cri_shim.runtime_service import RuntimeService
 from cri_shim.settings import DEFAULT_PAUSE_IMAGE, NAMESPACE, ShimSettings
 from skiff_pb.cri import runtime_pb2 as cri
@@ -43,13 +43,13 @@ def parse_flags(arguments: list[str] | None = None) -> Values:
     flags.string("kubelet-certificate-authority", "", "file with the authority of their kubelets")
     flags.string("hostname-override", "", "name of this node, which is not asked")
     help = "programs like runc for the handlers of RuntimeClasses, as crun=/usr/bin/crun"
-    flags.add(Flag("runtime-handlers", {}, help, "key=value,…", programs, repeated=True))
+    flags.add(Flag("runtime-handlers", {}, help, "key=value,…", parse_runtime_handlers, repeated=True))
     flags.integer("v", 0, "log verbosity, from 4 on debug", minimum=0)
     flags.choice("logging-format", "text", ("text", "json"), "format of log lines")
     return flags.parse(arguments)
 
 
-def programs(text: str) -> dict[str, str]:
+def parse_runtime_handlers(text: str) -> dict[str, str]:
     found = parse_mapping(text)
     for name, program in found.items():
         if not (os.path.isabs(program) and os.access(program, os.X_OK)):
@@ -68,11 +68,11 @@ async def serve(values: Values, stop: asyncio.Event) -> None:
     )
     try:
         if values["docker"]:  # only one of them is imported
-            from cri_shim.docker.assembly import open_docker
+            from cri_shim.docker.factory import open_docker
 
             opened = await open_docker(settings, values["docker"])
         else:
-            from cri_shim.containerd.assembly import open_containerd
+            from cri_shim.containerd.factory import open_containerd
 
             opened = await open_containerd(settings, values)
     except RpcError as error:
@@ -91,7 +91,7 @@ async def serve(values: Values, stop: asyncio.Event) -> None:
         served = [RpcService(services["RuntimeService"], runtime), RpcService(services["ImageService"], images)]
         if opened.shared is not None:
             served.append(RpcService(shared.DESCRIPTOR.services_by_name["SharedImages"], opened.shared))
-        host = Http2Host(served)
+        host = GrpcServer(served)
         host.add_listener(values["listen"])
         await host.start()
         logger.info("serving CRI on %s, streams on %s", values["listen"], base)

@@ -12,7 +12,7 @@ from skiff_pb.cri import runtime_pb2 as cri
 
 
 @dataclass(frozen=True, slots=True)
-class NewContainer:
+class ContainerCreateRequest:
     """A CreateContainer request with its sandbox and image resolved. It joins the PID namespace of `target`."""
 
     sandbox: SandboxRecord
@@ -52,7 +52,7 @@ class SandboxBackend(Protocol):
 
 
 class ContainerBackend(Protocol):
-    async def create(self, record: ContainerRecord, wanted: NewContainer) -> None:
+    async def create(self, record: ContainerRecord, wanted: ContainerCreateRequest) -> None:
         """Creates a container, sets the record's ID and user, and saves it.
 
         Also raises ValueError or OSError for an invalid config.

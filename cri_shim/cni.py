@@ -14,8 +14,8 @@ from typing import Any
 
 import msgspec
 
-from component_base.programs import run_program
 from component_base.size_limits import TooLarge
+from component_base.subprocesses import run_program
 
 SUPPORTED_VERSIONS = ("0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0")
 PLUGIN_TIMEOUT = 120.0

@@ -12,7 +12,7 @@ from google.protobuf.message import Message
 
 from component_base.http2.channel import Http2Channel
 from component_base.rpc import Code, RpcError, ignore_missing, renamed
-from component_base.tasks import to_the_end
+from component_base.tasks import run_shielded
 from cri_shim.stdio.fifos import ExecStreams
 from skiff_pb.containerd import containerd_pb2 as pb
 
@@ -24,7 +24,7 @@ MARK_TYPE = "skiff.dev/mark"
 MARK_TOPIC = "/skiff/mark"
 RUNTIME = "io.containerd.runc.v2"
 #: A snapshot with this label stays until it is removed. A lease would cost two more changes of containerd's metadata.
-KEPT = {"containerd.io/gc.root": "container"}
+GC_ROOT_LABELS = {"containerd.io/gc.root": "container"}
 
 M = TypeVar("M", bound=Message)
 
@@ -151,7 +151,7 @@ class Containerd:
         Shielded from cancellation, after which containerd would start no other process here for seconds.
         """
         request = pb.ProcessId(container_id=container_id, exec_id=exec_id)
-        return (await to_the_end(self.call(TASKS, "Start", request, pb.StartResponse, timeout=120.0))).pid
+        return (await run_shielded(self.call(TASKS, "Start", request, pb.StartResponse, timeout=120.0))).pid
 
     async def kill(self, container_id: str, signal: int, *, exec_id: str = "", everyone: bool = False) -> None:
         request = pb.KillRequest(container_id=container_id, exec_id=exec_id, signal=signal, all=everyone)
@@ -212,7 +212,7 @@ class Containerd:
 
     async def view_snapshot(self, key: str, parent: str, labels: Mapping[str, str]) -> Sequence[pb.Mount]:
         """Returns a read-only view of a committed snapshot, which stays until it is removed."""
-        kept = KEPT | dict(labels)
+        kept = GC_ROOT_LABELS | dict(labels)
         request = pb.NewSnapshotRequest(snapshotter=self.snapshotter, key=key, parent=parent, labels=kept)
         return (await self.call(SNAPSHOTS, "View", request, pb.MountsResponse)).mounts
 

@@ -24,7 +24,7 @@ BACKLOG = 1000
 UNKNOWN_EXIT = 255
 
 
-class EventFeed:
+class EventBroadcaster:
     """Broadcasts to GetContainerEvents subscribers. Each has a bounded queue, and is disconnected if it is too slow."""
 
     def __init__(self) -> None:
@@ -62,7 +62,7 @@ class EventFeed:
 T = TypeVar("T")
 
 
-class Running:
+class TransientState:
     """State that exists only while this process runs: locks, open streams, waiters."""
 
     def __init__(self) -> None:
@@ -81,7 +81,7 @@ class Store:
         self.sandboxes: dict[str, SandboxRecord] = {}
         self.containers: dict[str, ContainerRecord] = {}
         self.live_sandboxes: set[str] = set()
-        self._running: dict[str, Running] = {}
+        self._running: dict[str, TransientState] = {}
 
     async def load(self) -> None:
         for record in await self._kept.load():
@@ -90,8 +90,8 @@ class Store:
             else:
                 self.containers[record.id] = record
 
-    def running(self, identity: str) -> Running:
-        return self._running.setdefault(identity, Running())
+    def running(self, identity: str) -> TransientState:
+        return self._running.setdefault(identity, TransientState())
 
     async def save(self, record: Record) -> None:
         await self._kept.save(record)
@@ -123,14 +123,14 @@ def _lookup(known: Mapping[str, T], identity: str, what: str) -> T:
 
 
 @dataclass(frozen=True, slots=True)
-class Core:
+class ShimContext:
     """The shim's shared state. Also records container and sandbox exits, and publishes CRI events."""
 
     settings: ShimSettings
     traits: HostTraits
     store: Store
     cni: CniClient
-    feed: EventFeed = field(default_factory=EventFeed)
+    feed: EventBroadcaster = field(default_factory=EventBroadcaster)
     clock: Clock = field(default_factory=SystemClock)
     rng: Rng = field(default_factory=system_rng)
 
@@ -156,11 +156,11 @@ class Core:
             running.io = None
         record.pid, record.exit_code, record.finished_at = 0, status, max(at_ns, record.started_at)
         record.reason = reason
-        await self.save_end(record)
+        await self.save_exit(record)
         running.exited.set()
         self.announce(record.id, record.sandbox_id, cri.CONTAINER_STOPPED_EVENT)
 
-    async def save_end(self, record: ContainerRecord) -> None:
+    async def save_exit(self, record: ContainerRecord) -> None:
         """Persists a container's exit, and only logs errors.
 
         The state in memory stays correct, and after a restart the missing process reveals the exit.

@@ -4,12 +4,12 @@ import json
 import logging
 
 from component_base.rpc import CallContext, Code, RpcError
-from cri_shim.assembly import Opened
 from cri_shim.containers.users import id_of
 from cri_shim.images.image_catalog import ImageInfo
 from cri_shim.images.image_documents import MAX_BLOB_BYTES, MAX_USER_LENGTH
 from cri_shim.images.image_refs import LOCAL_DOMAIN, parse_reference
 from cri_shim.images.registry_types import Credentials, RegistryError
+from cri_shim.runtime_backend import RuntimeBackend
 from skiff_pb.cri import runtime_pb2 as cri
 
 logger = logging.getLogger(__name__)
@@ -31,7 +31,7 @@ def image_message(info: ImageInfo) -> cri.Image:
 
 
 class ImageService:
-    def __init__(self, opened: Opened) -> None:
+    def __init__(self, opened: RuntimeBackend) -> None:
         self._opened, self._kept = opened, opened.images
         #: Until when registries count as unreachable, by domain, as `Core.now_ns`.
         self._unreachable: dict[str, int] = {}

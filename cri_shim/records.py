@@ -6,7 +6,7 @@ from pathlib import Path
 import msgspec
 
 from component_base.rpc import Code, RpcError
-from component_base.tasks import to_thread_to_the_end
+from component_base.tasks import to_thread_shielded
 from skiff_pb.cri import runtime_pb2 as cri
 
 KIND_LABEL = "skiff.dev/kind"
@@ -120,7 +120,7 @@ class RecordFiles:
         path = self._folder / f"{record.id}{SANDBOX if isinstance(record, SandboxRecord) else CONTAINER}"
         try:
             # The filesystem may be busy with writing its journal.
-            await to_thread_to_the_end(_replace, path, msgspec.msgpack.encode(record))
+            await to_thread_shielded(_replace, path, msgspec.msgpack.encode(record))
         except OSError as error:
             raise RpcError(Code.UNKNOWN, f"{path} cannot be written: {error.strerror}") from error
 

@@ -6,13 +6,13 @@ from collections.abc import AsyncIterator
 
 from component_base.rpc import CallContext, Code, RpcError, ignore_missing
 from cri_shim import views
-from cri_shim.assembly import Opened
 from cri_shim.cni import CniError, load_network_list
 from cri_shim.containers.containers import Containers
 from cri_shim.containers.processes import Processes
+from cri_shim.runtime_backend import RuntimeBackend
 from cri_shim.sandboxes.sandboxes import Sandboxes
 from cri_shim.stats import Stats
-from cri_shim.streaming.channels import WantedChannels
+from cri_shim.streaming.channels import RequestedStreams
 from cri_shim.streaming.server import StreamingServer
 from skiff_pb.cri import runtime_pb2 as cri
 
@@ -22,7 +22,7 @@ class RuntimeService:
     plain lists.
     """
 
-    def __init__(self, opened: Opened) -> None:
+    def __init__(self, opened: RuntimeBackend) -> None:
         core = opened.core
         self._core, self._opened = core, opened
         self._sandboxes = Sandboxes(core, opened.sandboxes)
@@ -90,7 +90,7 @@ class RuntimeService:
     async def list_pod_sandbox(self, request: cri.ListPodSandboxRequest, _: CallContext) -> cri.ListPodSandboxResponse:
         store = self._core.store
         items = [views.sandbox_item(record, record.id in store.live_sandboxes) for record in store.sandboxes.values()]
-        return cri.ListPodSandboxResponse(items=[item for item in items if views.is_chosen(item, request.filter)])
+        return cri.ListPodSandboxResponse(items=[item for item in items if views.matches_filter(item, request.filter)])
 
     async def update_pod_sandbox_resources(
         self, request: cri.UpdatePodSandboxResourcesRequest, _: CallContext
@@ -126,7 +126,7 @@ class RuntimeService:
     async def list_containers(self, request: cri.ListContainersRequest, _: CallContext) -> cri.ListContainersResponse:
         records, wanted = self._core.store.containers.values(), request.filter
         items = [views.container_item(one) for one in records if one.sandbox_id.startswith(wanted.pod_sandbox_id)]
-        return cri.ListContainersResponse(containers=[item for item in items if views.is_chosen(item, wanted)])
+        return cri.ListContainersResponse(containers=[item for item in items if views.matches_filter(item, wanted)])
 
     async def container_status(
         self, request: cri.ContainerStatusRequest, _: CallContext
@@ -173,7 +173,7 @@ class RuntimeService:
         record = self._core.store.sandbox(request.pod_sandbox_id)
         if record.id not in self._core.store.live_sandboxes:
             raise RpcError(Code.FAILED_PRECONDITION, f"sandbox container {record.id!r} is not running")
-        wanted = WantedChannels(False, False, False, False)
+        wanted = RequestedStreams(False, False, False, False)
         return cri.StreamUrl(url=self.streaming.issue("portforward", record.id, wanted, ports=request.port))
 
     # usage
@@ -238,9 +238,9 @@ class RuntimeService:
         self._core.announce(record.id, record.sandbox_id, kind)
 
 
-def _streams(request: cri.ExecRequest | cri.AttachRequest) -> WantedChannels:
+def _streams(request: cri.ExecRequest | cri.AttachRequest) -> RequestedStreams:
     if request.tty and request.stderr:
         raise RpcError(Code.INVALID_ARGUMENT, "tty and stderr cannot both be true")
     if not (request.stdin or request.stdout or request.stderr):
         raise RpcError(Code.INVALID_ARGUMENT, "one of stdin, stdout, and stderr must be set")
-    return WantedChannels(request.stdin, request.stdout, request.stderr, request.tty)
+    return RequestedStreams(request.stdin, request.stdout, request.stderr, request.tty)

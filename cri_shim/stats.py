@@ -5,12 +5,12 @@ from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
 
-from component_base.last_figures import LastFigures
+from component_base.measurement_cache import MeasurementCache
 from component_base.rpc import Code, RpcError
 from cri_shim import linux_syscalls, views
 from cri_shim.backend import ContainerBackend
 from cri_shim.cgroups import CgroupReader, CgroupUsage
-from cri_shim.core import Core
+from cri_shim.core import ShimContext
 from cri_shim.records import ContainerRecord, SandboxRecord
 from cri_shim.sandboxes.sandboxes import INTERFACE
 from skiff_pb.cri import runtime_pb2 as cri
@@ -31,10 +31,10 @@ def parse_network(text: str) -> list[tuple[str, int, int, int, int]]:
 
 
 class Stats:
-    def __init__(self, core: Core, cgroups: CgroupReader, backend: ContainerBackend, image_root: str) -> None:
+    def __init__(self, core: ShimContext, cgroups: CgroupReader, backend: ContainerBackend, image_root: str) -> None:
         self._core, self._cgroups, self._image_root = core, cgroups, image_root
         self._last_cpu: dict[str, tuple[int, int, int]] = {}
-        self._layers = LastFigures(backend.disk_usage, core.clock, WRITABLE_PERIOD)
+        self._layers = MeasurementCache(backend.disk_usage, core.clock, WRITABLE_PERIOD)
 
     async def container(self, container_id: str) -> cri.ContainerStats:
         record = self._core.store.container(container_id)

@@ -99,7 +99,7 @@ def labels_match(labels: Mapping[str, str], wanted: Mapping[str, str]) -> bool:
     return all(labels.get(name) == value for name, value in wanted.items())
 
 
-def is_chosen(item: cri.PodSandbox | cri.Container, wanted: cri.PodSandboxFilter | cri.ContainerFilter) -> bool:
+def matches_filter(item: cri.PodSandbox | cri.Container, wanted: cri.PodSandboxFilter | cri.ContainerFilter) -> bool:
     """Returns whether a sandbox or container matches a CRI filter: ID prefix, state and labels."""
     in_state = not wanted.HasField("state") or item.state == wanted.state.state
     return item.id.startswith(wanted.id) and in_state and labels_match(item.labels, wanted.label_selector)

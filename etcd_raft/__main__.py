@@ -16,29 +16,29 @@ from component_base.clock import Clock, SystemClock
 from component_base.metrics_text import publish
 from component_base.rng import Rng, system_rng
 from component_base.tasks import run_service
-from etcd_raft.assembly import Assembly, StartError
+from etcd_raft.etcd_server import EtcdServer, StartError
 from etcd_raft.front import settings as command_line
 from etcd_raft.front.server import StoreLimits, services
 from etcd_raft.front.server.auth import is_authenticated
 from etcd_raft.front.server.maintenance import ALARM_NAMES, API_VERSION
 from etcd_raft.front.settings import PROGRAM, StoreSettings
-from etcd_raft.member.logdisk import StoppedError
+from etcd_raft.interfaces import EtcdError
+from etcd_raft.member.wal_writer import StoppedError
 from etcd_raft.metrics import store as store_metrics
-from etcd_raft.ports import EtcdError
-from etcd_raft.store.auth.credentials import Tokens
-from etcd_raft.store.auth.signed import SignedTokens, SigningError
-from etcd_raft.store.compaction import Schedule, compact_for_ever
-from etcd_raft.store.corruption import CorruptionWatch
+from etcd_raft.store.auth.credentials import SimpleTokens
+from etcd_raft.store.auth.jwt_tokens import SignedTokens, SigningError
+from etcd_raft.store.compaction import CompactionSchedule, run_auto_compaction
+from etcd_raft.store.corruption import CorruptionChecker
 from etcd_raft.store.machine import StoreMachine
-from etcd_raft.store.mvcc.shelving import Recent
-from etcd_raft.store.shelf import DiskShelf
+from etcd_raft.store.mvcc.shelving import RecentRecords
+from etcd_raft.store.spill_files import SpillFiles
 
 log = logging.getLogger("etcd_raft")
 
 
-def _tokens(settings: StoreSettings, machine: StoreMachine, clock: Clock, rng: Rng) -> Tokens | SignedTokens:
+def _tokens(settings: StoreSettings, machine: StoreMachine, clock: Clock, rng: Rng) -> SimpleTokens | SignedTokens:
     if settings.signed_tokens is None:
-        return Tokens(machine.accounts, clock, rng, settings.values["auth-token-ttl"])
+        return SimpleTokens(machine.accounts, clock, rng, settings.values["auth-token-ttl"])
     try:
         return SignedTokens(settings.signed_tokens, clock)
     except (SigningError, OSError) as problem:
@@ -47,10 +47,10 @@ def _tokens(settings: StoreSettings, machine: StoreMachine, clock: Clock, rng: R
 
 async def run(settings: StoreSettings, stop: asyncio.Event) -> int:
     clock, rng = SystemClock(), system_rng()
-    shelf = DiskShelf(settings.data_dir / "member" / "snap")
-    machine = StoreMachine(lambda: Recent(shelf), pause=partial(time.sleep, 1e-5))
+    shelf = SpillFiles(settings.data_dir / "member" / "snap")
+    machine = StoreMachine(lambda: RecentRecords(shelf), pause=partial(time.sleep, 1e-5))
     ended: list[Exception] = []
-    assembly = Assembly(settings, clock, rng, machine)
+    assembly = EtcdServer(settings, clock, rng, machine)
     try:
         tokens = _tokens(settings, machine, clock, rng)
         await assembly.bind()
@@ -66,10 +66,12 @@ async def run(settings: StoreSettings, stop: asyncio.Event) -> int:
         )
         retention = settings.compaction_retention
         by_revision = settings.values["auto-compaction-mode"] == "revision"
-        schedule = Schedule(revisions=int(retention)) if by_revision else Schedule(seconds=retention)
+        schedule = (
+            CompactionSchedule(revisions=int(retention)) if by_revision else CompactionSchedule(seconds=retention)
+        )
         hosted = services(assembly.node, machine, clock, rng, limits, assembly.questions, tokens)
         publish(partial(store_metrics.families, assembly.node, machine, limits))
-        corruption = CorruptionWatch(
+        corruption = CorruptionChecker(
             assembly.node, machine, assembly.questions, clock, settings.corruption_check_seconds
         )
         async with asyncio.TaskGroup() as group:
@@ -83,7 +85,7 @@ async def run(settings: StoreSettings, stop: asyncio.Event) -> int:
             group.create_task(assembly.watch_thread(), name="the peers' thread")
             group.create_task(_announce(assembly, corruption), name="announce")
             group.create_task(corruption.run(), name="comparing members")
-            group.create_task(compact_for_ever(assembly.node, machine, clock, schedule), name="compaction")
+            group.create_task(run_auto_compaction(assembly.node, machine, clock, schedule), name="compaction")
             group.create_task(_until_stopped(assembly, stop), name="stop")
     except* (StartError, StoppedError) as problems:
         ended += problems.exceptions
@@ -100,14 +102,14 @@ class _Stopped(Exception):
     """Ends the other tasks of the group after a signal to stop."""
 
 
-async def _until_stopped(assembly: Assembly, stop: asyncio.Event) -> None:
+async def _until_stopped(assembly: EtcdServer, stop: asyncio.Event) -> None:
     await stop.wait()
     await assembly.node.hand_over()
     await assembly.stop_serving()
     raise _Stopped
 
 
-async def _announce(assembly: Assembly, corruption: CorruptionWatch) -> None:
+async def _announce(assembly: EtcdServer, corruption: CorruptionChecker) -> None:
     """Prints one line when this member has applied what was committed when it started. Raises StoppedError."""
     node, settings = assembly.node, assembly.settings
     while True:

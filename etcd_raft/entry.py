@@ -11,7 +11,7 @@ def snapshot_items(path: Path) -> Iterator[tuple[bytes, bytes]]:
     """Yields the latest (key, value) pairs of a snapshot. Raises ValueError if it is damaged, and OSError."""
     try:
         space = saved.read(path, 0).space
-    except saved.SavedError as error:
+    except saved.SnapshotFileError as error:
         raise ValueError(str(error)) from error
     for key, record in space.live.items():
         yield key, rpc_pb2.RangeResponse.FromString(record.field).kvs[0].value

@@ -24,8 +24,8 @@ from typing import TYPE_CHECKING, Any
 from apimachinery import Obj, jsonpath, timestamps
 from apimachinery.schema.definitions import load
 from kinds.catalogue import KINDS
-from kinds.parts import ages, cells
-from kinds.parts.cells import AGE, DEFAULT, NAME
+from kinds.parts import ages, table_cells
+from kinds.parts.table_cells import AGE, DEFAULT, NAME
 
 if TYPE_CHECKING:
     from apimachinery.resources import ResourceInfo
@@ -91,10 +91,10 @@ def _cell(line: str) -> Callable[[Obj, float], Any] | None:
         if path[0] == "~":
             return ages.since(value, now) if value else absent
         if path[0] == "?":
-            return cells.selector(value, empty=text)
+            return table_cells.selector(value, empty=text)
         if isinstance(value, list):
             return ",".join(value) if value else absent
-        value = cells.labels(value) if isinstance(value, dict) else value
+        value = table_cells.labels(value) if isinstance(value, dict) else value
         if value in (None, ""):
             return absent
         return str(value) if path[0] == "'" else value
@@ -126,7 +126,7 @@ def custom_columns(additional: Sequence[Obj] | None) -> list[Obj]:
 
 def custom_row(additional: Sequence[Obj] | None, obj: Obj, now: float) -> list[Any]:
     """Returns the table cells of a custom resource; null where a JSONPath finds nothing or the wrong type."""
-    return [cells.name(obj), *(_custom_cell(column, obj, now) for column in additional or CUSTOM)]
+    return [table_cells.name(obj), *(_custom_cell(column, obj, now) for column in additional or CUSTOM)]
 
 
 def _custom_cell(column: Obj, obj: Obj, now: float) -> Any:

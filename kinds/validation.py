@@ -1,8 +1,8 @@
 """Validates decoded objects by the rules of their kind; errors become 422 responses.
 
-Validation runs after defaulting, admission and `writing.py`: first the declarative rules of `parts/field_rules.py`,
-then the kind's functions. Errors have upstream's reasons, paths and messages, since clients show and match them. The
-object may be stored if all errors are `tolerated`.
+Validation runs after defaulting, admission and `write_strategy.py`: first the declarative rules of
+`parts/field_rules.py`, then the kind's functions. Errors have upstream's reasons, paths and messages, since clients
+show and match them. The object may be stored if all errors are `tolerated`.
 """
 
 from __future__ import annotations
@@ -16,15 +16,15 @@ from apimachinery.gvk import GroupVersionKind
 from apimachinery.kind import Rules
 from apimachinery.schema import type_of
 from kinds.core.namespace import standard_finalizers
-from kinds.parts.field_rules import NEW, TypeRules
-from kinds.parts.metadata import METADATA, in_path, object_meta, object_meta_update
+from kinds.parts.field_rules import NEW, TypeValidator
+from kinds.parts.metadata import METADATA, object_meta, object_meta_update, path_segment_prefix
 
 if TYPE_CHECKING:
     from apimachinery.resources import ResourceInfo
 
 
 #: Declarative validators by kind, compiled on first use.
-_judges: dict[GroupVersionKind, TypeRules] = {}
+_validators: dict[GroupVersionKind, TypeValidator] = {}
 
 
 def validate_create(info: ResourceInfo, obj: Obj) -> list[FieldError]:
@@ -34,7 +34,7 @@ def validate_create(info: ResourceInfo, obj: Obj) -> list[FieldError]:
     if not found and not (rules.metadata and rules.prefix):
         meta = obj.get("metadata") or {}
         if prefix := meta.get("generateName"):
-            found = [invalid(METADATA.child("generateName"), prefix, text) for text in in_path(prefix)]
+            found = [invalid(METADATA.child("generateName"), prefix, text) for text in path_segment_prefix(prefix)]
         found += object_meta({**meta, "generateName": ""}, info.namespaced, names.path_segment)
     return found
 
@@ -42,9 +42,9 @@ def validate_create(info: ResourceInfo, obj: Obj) -> list[FieldError]:
 def _fields(info: ResourceInfo, obj: Obj, old: Any = NEW) -> list[FieldError]:
     if info.custom is not None:
         return []
-    validator = _judges.get(info.gvk)
+    validator = _validators.get(info.gvk)
     if validator is None:
-        validator = _judges[info.gvk] = TypeRules(type_of(*info.gvk), info.strategy.rules.parts)
+        validator = _validators[info.gvk] = TypeValidator(type_of(*info.gvk), info.strategy.rules.parts)
     return validator(obj, Path(), old)
 
 

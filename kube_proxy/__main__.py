@@ -14,26 +14,26 @@ from pathlib import Path
 
 from component_base.clock import SystemClock
 from component_base.flags import Flag, FlagSet, Values, fail
-from component_base.tasks import keep_up, run_until
-from kube_proxy import conntrack, senders
+from component_base.tasks import restart_on_failure, run_until
+from kube_proxy import anti_spoofing, conntrack
+from kube_proxy.anti_spoofing import AntiSpoofingFilter
 from kube_proxy.apiservers import ApiServersFile
-from kube_proxy.health import ServiceHealth, proxy_health, proxy_metrics
-from kube_proxy.held_addresses import HeldAddresses
-from kube_proxy.http.service import on_node
-from kube_proxy.netlink.transaction import TableSocket
+from kube_proxy.health import ServiceHealthServer, proxy_health, proxy_metrics
+from kube_proxy.http.service import create_http_proxy
+from kube_proxy.load_balancer_ips import LoadBalancerIPs
+from kube_proxy.netlink.transaction import NftablesSocket
 from kube_proxy.nft import Nft, NftError
 from kube_proxy.policies import announcements
-from kube_proxy.policies.service import PolicyService
+from kube_proxy.policies.service import NetworkPolicyController
 from kube_proxy.policies.table import TABLE as POLICY_TABLE
 from kube_proxy.policies.views import PodAddress
+from kube_proxy.proxier import Proxier
 from kube_proxy.routes import RouteTable
 from kube_proxy.rules import transaction
-from kube_proxy.rules.base import Network
-from kube_proxy.senders import Senders
-from kube_proxy.service import ProxyService
+from kube_proxy.rules.base import NetworkConfig
 from kube_proxy.views import EndpointSlice
-from kubeclient.informer import Informers
-from serving import config_file, upstreams_flags
+from kubeclient.informer import InformerFactory
+from serving import component_flags, config_file
 from serving.component import load_client, run_program, serve_metrics, start_port
 
 PROGRAM = "kube_proxy"
@@ -61,7 +61,7 @@ def flags() -> FlagSet:
     found.string("apiservers-file", "", "File that gets the addresses of all apiservers, for this node's services.")
     found.string("http-proxy-dir", "", "Folder of the proxy for outside HTTP requests; it runs while there are routes.")
     found.boolean("cleanup", False, "Remove the rules and routes of this program, and end.")
-    upstreams_flags.declare(found)
+    component_flags.declare(found)
     config_file.declare(found, Path(__file__).with_name("config.yaml"))
     return found
 
@@ -78,10 +78,10 @@ async def clean_up(values: Values) -> int:
     try:
         own, other = (
             transaction.remove(one) + transaction.remove(one, POLICY_TABLE)
-            for one in (Network(""), Network("", v6=True))
+            for one in (NetworkConfig(""), NetworkConfig("", v6=True))
         )
         await Nft().apply(own)
-        for words in (other, senders.REMOVE):  # some kernels have no IPv6, or do not filter bridges
+        for words in (other, anti_spoofing.REMOVE):  # some kernels have no IPv6, or do not filter bridges
             with contextlib.suppress(NftError):
                 await Nft().apply(words)
     except NftError as error:
@@ -90,16 +90,16 @@ async def clean_up(values: Values) -> int:
         tables = RouteTable(), RouteTable(v6=True)
         for v6, routes in zip((False, True), tables, strict=True):
             await asyncio.to_thread(routes.reconcile, {})
-            await asyncio.to_thread(HeldAddresses(v6).reconcile, ())
+            await asyncio.to_thread(LoadBalancerIPs(v6).reconcile, ())
         if troubles := tables[0].troubles | tables[1].troubles:
             fail(PROGRAM, "; ".join(sorted(troubles)))
     return 0
 
 
-def networks_of(values: Values) -> list[Network]:
+def networks_of(values: Values) -> list[NetworkConfig]:
     """Returns the network configuration of each IP family, the primary family first."""
     return [
-        Network(
+        NetworkConfig(
             values["hostname-override"] or os.uname().nodename.lower(),
             cluster_cidr=cidr.strip(),
             pod_bridge=values["pod-bridge"],
@@ -121,37 +121,43 @@ async def serve(values: Values, stop: asyncio.Event) -> int:
     clock = SystemClock()
     client = load_client(PROGRAM, values, "kube-proxy")
     networks = networks_of(values)
-    informers = Informers(client, clock)
+    informers = InformerFactory(client, clock)
     pause = values["nftables-min-sync-period"]
-    services: list[ProxyService] = []
+    services: list[Proxier] = []
 
     def is_healthy() -> bool:
         return all(service.is_healthy for service in services)
 
-    health = ServiceHealth(is_healthy, "::" if any(network.v6 for network in networks) else "0.0.0.0")
+    health = ServiceHealthServer(is_healthy, "::" if any(network.v6 for network in networks) else "0.0.0.0")
     for network in networks:
         routes = RouteTable(network.v6) if values["configure-pod-routes"] else None
-        held = HeldAddresses(network.v6) if routes is not None else None
-        change = TableSocket().change
-        services.append(ProxyService(informers, Nft(), routes, network, clock, pause, held, change, health))
+        held = LoadBalancerIPs(network.v6) if routes is not None else None
+        change = NftablesSocket().change
+        services.append(Proxier(informers, Nft(), routes, network, clock, pause, held, change, health))
     if values["apiservers-file"]:
         slices = informers.of("/apis/discovery.k8s.io/v1/endpointslices", EndpointSlice)
         slices.add_handler(ApiServersFile(Path(values["apiservers-file"])))
-    policies = [PolicyService(client, Nft(), network, clock, TableSocket().change) for network in networks]
+    policies = [NetworkPolicyController(client, Nft(), network, clock, NftablesSocket().change) for network in networks]
     socket = values["network-policy-socket"]
-    guard = Senders(Nft(), networks[0].pod_bridge, {network.family for network in networks}, TableSocket().change)
+    guard = AntiSpoofingFilter(
+        Nft(), networks[0].pod_bridge, {network.family for network in networks}, NftablesSocket().change
+    )
 
     async def announce(pod: PodAddress) -> bool:
         await guard.look()
         return any(await asyncio.gather(*(one.announce(pod) for one in policies)))
 
-    async def lead_to_services(service: ProxyService) -> None:
+    async def lead_to_services(service: Proxier) -> None:
         await informers.synced()
         await service.run()
 
     directory = values["http-proxy-dir"]
-    http = on_node(Path(directory), client, informers, clock, any(one.v6 for one in networks)) if directory else None
-    parts: dict[str, Callable[[], Awaitable[None]]] = {"open connections": partial(conntrack.keep_settings, clock)}
+    http = (
+        create_http_proxy(Path(directory), client, informers, clock, any(one.v6 for one in networks))
+        if directory
+        else None
+    )
+    parts: dict[str, Callable[[], Awaitable[None]]] = {"open connections": partial(conntrack.enforce_sysctls, clock)}
     for network, service, policy in zip(networks, services, policies, strict=True):
         parts |= {
             f"Services by {network.family}": partial(lead_to_services, service),
@@ -171,7 +177,7 @@ async def serve(values: Values, stop: asyncio.Event) -> int:
     ]
     print(f"{PROGRAM}: ready on {values['healthz-bind-address']}", file=sys.stderr, flush=True)
     try:
-        await run_until(stop, informers.run(), *(keep_up(work, name, clock) for name, work in parts.items()))
+        await run_until(stop, informers.run(), *(restart_on_failure(work, name, clock) for name, work in parts.items()))
     finally:
         await health.stop()
         await asyncio.gather(*(port.stop(0) for port in ports if port is not None))

@@ -12,16 +12,16 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
 from component_base.clock import Clock
-from kube_proxy.dumps import NETFILTER, REQUEST, attribute, connect, dump, message, nested, parts
 from kube_proxy.netlink.sets import address as packed
+from kube_proxy.netlink_messages import NETFILTER, REQUEST, attribute, connect, dump, message, nested, parts
 from kube_proxy.rules.service_map import ServicePort
 
 log = logging.getLogger(__name__)
 
 #: An address, packed, and a port. Without an address: this port of the node.
-Place = tuple[bytes, int]
+AddressPort = tuple[bytes, int]
 #: Where clients send to, and the endpoints that may keep such flows. None: all stay, since they could not move.
-Fronts = Mapping[Place, frozenset[Place] | None]
+Frontends = Mapping[AddressPort, frozenset[AddressPort] | None]
 
 _GET, _DELETE = 0x101, 0x102  # IPCTNL_MSG_CT_GET, IPCTNL_MSG_CT_DELETE of NFNL_SUBSYS_CTNETLINK
 _ORIGINAL, _REPLY, _FILTER = 1, 2, 25  # CTA_TUPLE_ORIG, CTA_TUPLE_REPLY, CTA_FILTER
@@ -30,7 +30,7 @@ _PROTOCOL = 1  # CTA_PROTO_NUM, whose bit in a filter is 1 << 3
 #: Sources have an odd number and destinations the next one, for both families.
 _SOURCES, _TARGETS, _SOURCE_PORT, _TARGET_PORT = (1, 3), (2, 4), 2, 3
 #: So many flows are deleted by one message.
-_AT_ONCE = 200
+_BATCH_SIZE = 200
 
 SETTINGS = {
     "max": min(max(1 << 17, (os.cpu_count() or 1) << 15), 1 << 20),  # connections
@@ -41,7 +41,7 @@ SETTINGS = {
 }
 
 
-async def keep_settings(clock: Clock, folder: Path = Path("/proc/sys/net/netfilter")) -> None:
+async def enforce_sysctls(clock: Clock, folder: Path = Path("/proc/sys/net/netfilter")) -> None:
     """Periodically raises conntrack sysctls that are below `SETTINGS`, until cancelled. They appear with the first
     rules, and are read-only in some containers.
     """
@@ -56,9 +56,9 @@ async def keep_settings(clock: Clock, folder: Path = Path("/proc/sys/net/netfilt
         await clock.sleep(30.0)
 
 
-def changed_fronts(old: Iterable[ServicePort], new: Iterable[ServicePort]) -> Fronts:
+def changed_frontends(old: Iterable[ServicePort], new: Iterable[ServicePort]) -> Frontends:
     """Returns the UDP Service addresses affected by a change from `old` to `new`, each with its serving endpoints."""
-    found: dict[Place, frozenset[Place] | None] = {
+    found: dict[AddressPort, frozenset[AddressPort] | None] = {
         front: frozenset() for service in old if service.protocol == "udp" for front in _fronts(service)
     }
     for service in new:
@@ -68,14 +68,14 @@ def changed_fronts(old: Iterable[ServicePort], new: Iterable[ServicePort]) -> Fr
     return found
 
 
-def _fronts(service: ServicePort) -> Iterator[Place]:
+def _fronts(service: ServicePort) -> Iterator[AddressPort]:
     for address in (service.cluster_ip, *service.external_ips, *service.load_balancer_ips):
         yield packed(address), service.port
     if service.node_port:
         yield b"", service.node_port
 
 
-def forget(fronts: Fronts, v6: bool = False) -> int:
+def clear_stale_entries(fronts: Frontends, v6: bool = False) -> int:
     """Deletes UDP conntrack entries from these Service addresses to stale endpoints, and returns the count. Takes a
     second per 100,000 flows. Logs errors.
     """
@@ -85,8 +85,8 @@ def forget(fronts: Fronts, v6: bool = False) -> int:
     try:
         with connect(NETFILTER) as kernel:
             stale = [flow for _, flow in dump(kernel, _GET, head, only_udp) if _is_stale(flow, fronts)]
-            for start in range(0, len(stale), _AT_ONCE):
-                flows = (attribute(0x8000 | _ORIGINAL, flow[_ORIGINAL]) for flow in stale[start : start + _AT_ONCE])
+            for start in range(0, len(stale), _BATCH_SIZE):
+                flows = (attribute(0x8000 | _ORIGINAL, flow[_ORIGINAL]) for flow in stale[start : start + _BATCH_SIZE])
                 kernel.send(b"".join(message(_DELETE, REQUEST, head + flow) for flow in flows))
     except OSError as error:
         log.warning("old UDP flows stay: %s", error)
@@ -94,7 +94,7 @@ def forget(fronts: Fronts, v6: bool = False) -> int:
     return len(stale)
 
 
-def _is_stale(flow: Mapping[int, bytes], fronts: Fronts) -> bool:
+def _is_stale(flow: Mapping[int, bytes], fronts: Frontends) -> bool:
     sent = parts(flow[_ORIGINAL])
     ports = parts(sent[_PORTS])
     if ports[_PROTOCOL] != bytes([socket.IPPROTO_UDP]):

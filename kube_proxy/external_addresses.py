@@ -14,12 +14,12 @@ from ipaddress import ip_address
 
 from component_base.hosts import has_address
 from component_base.listeners import ANY, sockets
+from kube_proxy.intervals import span
 from kube_proxy.rules.service_map import ServicePort
-from kube_proxy.spans import span
 
 
 @dataclass(frozen=True)
-class Reserved:
+class ReservedAddresses:
     """The IPs and ports that a Service's external IPs may not take over.
 
     Create an instance per sync, since it caches the listening sockets. `usable` blocks for a few milliseconds.

@@ -7,10 +7,10 @@ from collections.abc import Callable, Iterable
 from functools import partial
 
 from apimachinery.timestamps import format_micro
-from component_base import indicators, metrics
+from component_base import metrics, sli_metrics
 from component_base.clock import Clock
 from kube_proxy.rules.service_map import ServicePort
-from serving.host import App, HttpServer, small_app
+from serving.http_server import App, HttpServer, small_app
 
 log = logging.getLogger(__name__)
 
@@ -39,18 +39,18 @@ def proxy_metrics() -> App:
         if path == "/metrics":
             return 200, metrics.exposition(), metrics.CONTENT_TYPE
         if path == "/metrics/slis":
-            return 200, indicators.exposition(), metrics.CONTENT_TYPE
+            return 200, sli_metrics.exposition(), metrics.CONTENT_TYPE
         if path == "/proxyMode":
             return 200, b"nftables", "text/plain"
         if path == "/healthz":
-            indicators.note("healthz", "ping", True)
+            sli_metrics.note("healthz", "ping", True)
             return 200, b"ok", "text/plain"
         return 404, b"404 page not found\n", "text/plain"
 
     return small_app(answer)
 
 
-class ServiceHealth:
+class ServiceHealthServer:
     """Serves the healthCheckNodePort of each Service that has one."""
 
     def __init__(self, is_healthy: Callable[[], bool], address: str = "0.0.0.0") -> None:

@@ -11,11 +11,11 @@ from contextlib import suppress
 from dataclasses import replace
 from ipaddress import ip_address
 
-from component_base.programs import run_program
-from kube_proxy.dumps import FAMILIES, NETFILTER, attributes, connect, dump, parts, text
+from component_base.subprocesses import run_program
+from kube_proxy.netlink_messages import FAMILIES, NETFILTER, attributes, connect, dump, parts, text
 from kube_proxy.rules import transaction
-from kube_proxy.rules.base import Network
-from kube_proxy.rules.draft import Draft, ElementChange, TableChange, difference
+from kube_proxy.rules.base import NetworkConfig
+from kube_proxy.rules.desired_table import DesiredTable, ElementChange, TableChange, difference
 from kube_proxy.rules.ruleset import Ruleset
 
 _GET_TABLES, ELEMENTS = 0xA01, 0xA0D  # NFT_MSG_GETTABLE, NFT_MSG_GETSETELEM of NFNL_SUBSYS_NFTABLES
@@ -46,7 +46,7 @@ class Nft:
             raise NftError(f"the tables cannot be listed: {error}") from error
 
 
-def remembered(family: str, table: str, sets: Mapping[str, str]) -> Iterator[ElementChange]:
+def affinity_entries(family: str, table: str, sets: Mapping[str, str]) -> Iterator[ElementChange]:
     """Yields the client IPs in the kernel's existing session affinity sets, each with its remaining timeout."""
     head = struct.pack("!BBH", FAMILIES[family], 0, 0)
     with connect(NETFILTER) as kernel:
@@ -71,7 +71,9 @@ Pending = tuple[TableChange, bool]
 class TableWriter:
     """Writes the desired state of an nftables table to the kernel, incrementally where possible."""
 
-    def __init__(self, kernel: Nft, network: Network, table: str, change_table: ChangeTable | None = None) -> None:
+    def __init__(
+        self, kernel: Nft, network: NetworkConfig, table: str, change_table: ChangeTable | None = None
+    ) -> None:
         """`change_table` is a quicker way for most changes."""
         self._kernel = kernel
         self._change_table = change_table
@@ -80,7 +82,7 @@ class TableWriter:
         #: Whether the kernel has the draft's table, apart from the changes that the draft has noted.
         self.is_there = False
 
-    def take(self, draft: Draft) -> Pending:
+    def take(self, draft: DesiredTable) -> Pending:
         """Returns the pending change for `write` and marks it as sent. Blocks for a second for a new table of 100,000
         elements.
         """
@@ -98,7 +100,7 @@ class TableWriter:
         self.is_there = False
         family, change_table = self._network.family, self._change_table
         if is_whole:  # clients of Services with session affinity keep their endpoints
-            clients = await asyncio.to_thread(lambda: [*remembered(family, self._table, change.new_sets)])
+            clients = await asyncio.to_thread(lambda: [*affinity_entries(family, self._table, change.new_sets)])
             change = replace(change, elements=(*change.elements, *(one for one in clients if one.added)))
         if is_whole or change_table is None or not await asyncio.to_thread(change_table, family, self._table, change):
             words = await asyncio.to_thread(transaction.update, change, self._network, self._table, is_whole)

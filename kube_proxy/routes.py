@@ -10,14 +10,14 @@ import socket
 from collections.abc import Iterable, Mapping
 
 from kube_proxy.entry import PROTOCOL
-from kube_proxy.spans import Span, span
+from kube_proxy.intervals import Span, span
 from kube_proxy.views import Node
 
 log = logging.getLogger(__name__)
 MAIN_TABLE = 254  # RT_TABLE_MAIN
 
 
-def wanted(nodes: Iterable[Node], own_name: str, cluster_cidr: str) -> tuple[dict[str, str], set[str]]:
+def desired_routes(nodes: Iterable[Node], own_name: str, cluster_cidr: str) -> tuple[dict[str, str], set[str]]:
     """Returns the routes to other nodes as {podCIDR: gateway}, and a warning for each rejected CIDR.
 
     Anyone who can write a Node could claim any CIDR, so only subnets of the cluster CIDR count. On overlap, this node

@@ -4,8 +4,8 @@ from msgspec import Struct, field
 
 from kinds.podspec.node_matching import Taint
 from kubeclient import views
-from kubeclient.agreements.load_balancers import HOME
-from kubeclient.agreements.routes import SHARES
+from kubeclient.contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION
+from kubeclient.contracts.routes import SHARES
 from kubeclient.views import TRIGGER_TIME, BriefMeta
 
 #: A Service with this label belongs to another proxy, and this one ignores it.
@@ -22,15 +22,15 @@ class ServiceSpec(views.ServiceSpec, frozen=True):
     healthCheckNodePort: int = 0
 
 
-class ServiceNotes(Struct, frozen=True):
+class ServiceAnnotations(Struct, frozen=True):
     """The only Service annotation that the proxy decodes; others can be large."""
 
-    home: str = field(default="", name=HOME)
+    home: str = field(default="", name=ANNOUNCING_NODE_ANNOTATION)
 
 
 class ServiceMeta(BriefMeta, frozen=True):
     creationTimestamp: str = ""
-    annotations: ServiceNotes = ServiceNotes()
+    annotations: ServiceAnnotations = ServiceAnnotations()
 
 
 class Service(Struct, frozen=True):
@@ -49,13 +49,13 @@ class SliceEndpoint(views.SliceEndpoint, frozen=True):
     hints: views.Hints | None = None
 
 
-class SliceNotes(Struct, frozen=True):
+class SliceAnnotations(Struct, frozen=True):
     changed_at: str = field(default="", name=TRIGGER_TIME)
     shares: str = field(default="1", name=SHARES)
 
 
 class SliceMeta(BriefMeta, frozen=True):
-    annotations: SliceNotes = SliceNotes()
+    annotations: SliceAnnotations = SliceAnnotations()
 
 
 class EndpointSlice(views.EndpointSlice, frozen=True):

@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from apimachinery import Obj
 from component_base.clock import Clock
-from component_base.pki import KeyPair, place_names, private_pem, subject_name
+from component_base.pki import KeyPair, private_pem, subject_alt_names, subject_name
 
 log = logging.getLogger(__name__)
 COLLECTION = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
@@ -21,11 +21,11 @@ SERVING_SIGNER = "kubernetes.io/kubelet-serving"
 WAIT_SECONDS = 900.0
 
 
-class RequestRefused(Exception):
+class CertificateRequestError(Exception):
     """The signer has denied the certificate, or has not answered in time."""
 
 
-class Requests(Protocol):
+class CSRClient(Protocol):
     """The methods of an API client that a request needs; a bootstrap token allows no others."""
 
     async def get(self, path: str) -> Obj: ...
@@ -41,25 +41,30 @@ class CertificateSubject:
     ips: Sequence[str] = ()
 
 
-def client_wish(node: str) -> CertificateSubject:
+def client_subject(node: str) -> CertificateSubject:
     return CertificateSubject(CLIENT_SIGNER, f"system:node:{node}")
 
 
-def serving_wish(node: str, ips: Sequence[str]) -> CertificateSubject:
+def serving_subject(node: str, ips: Sequence[str]) -> CertificateSubject:
     return CertificateSubject(SERVING_SIGNER, f"system:node:{node}", dns=(node,), ips=tuple(ips))
 
 
 def signing_request(wish: CertificateSubject, key: ec.EllipticCurvePrivateKey) -> bytes:
     subject = subject_name(wish.common_name, [wish.organization] if wish.organization else [])
-    builder, names = x509.CertificateSigningRequestBuilder().subject_name(subject), place_names(wish.dns, wish.ips)
+    builder, names = (
+        x509.CertificateSigningRequestBuilder().subject_name(subject),
+        subject_alt_names(wish.dns, wish.ips),
+    )
     if names:
         builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
     return builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
 
 
-async def obtain(api: Requests, clock: Clock, wish: CertificateSubject, patience: float = WAIT_SECONDS) -> KeyPair:
-    """Generates a key, submits a CSR and waits for the certificate. Raises `RequestRefused`, StatusError or a transport
-    error.
+async def request_certificate(
+    api: CSRClient, clock: Clock, wish: CertificateSubject, patience: float = WAIT_SECONDS
+) -> KeyPair:
+    """Generates a key, submits a CSR and waits for the certificate. Raises `CertificateRequestError`, StatusError or a
+    transport error.
     """
     key = ec.generate_private_key(ec.SECP256R1())
     body = {
@@ -79,16 +84,18 @@ async def obtain(api: Requests, clock: Clock, wish: CertificateSubject, patience
     return KeyPair(certificate, private_pem(key))
 
 
-async def _wait(api: Requests, clock: Clock, name: str, patience: float) -> bytes:
+async def _wait(api: CSRClient, clock: Clock, name: str, patience: float) -> bytes:
     until = clock.monotonic() + patience
     delay = 0.1
     while clock.monotonic() < until:
         status = (await api.get(f"{COLLECTION}/{name}")).get("status") or {}
         for condition in status.get("conditions") or ():
             if condition["type"] in ("Denied", "Failed"):
-                raise RequestRefused(f"{name}: {condition['type']}: {condition.get('message', '')}")
+                raise CertificateRequestError(f"{name}: {condition['type']}: {condition.get('message', '')}")
         if status.get("certificate"):
             return base64.b64decode(status["certificate"])
         await clock.sleep(delay)
         delay = min(delay * 1.5, 5.0)
-    raise RequestRefused(f"nobody has decided about {name}; approve it with: kubectl certificate approve {name}")
+    raise CertificateRequestError(
+        f"nobody has decided about {name}; approve it with: kubectl certificate approve {name}"
+    )

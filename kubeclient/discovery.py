@@ -108,7 +108,7 @@ def listed(document: dict[str, Any]) -> Iterator[Resource]:
                 seen.add((group, plural))
 
 
-class Kinds:
+class DiscoveryCache:
     """Caches the resources, and reads discovery again for an unknown kind."""
 
     def __init__(self, client: RestClient) -> None:

@@ -18,7 +18,7 @@ from component_base.clock import Clock, SystemClock
 from component_base.http2.channel import NOT_BEGUN, Http2Channel
 from component_base.rpc import ClientTls, Code, RpcError
 from component_base.varints import number, sized, varint
-from kubeclient.etcd3_endpoints import Endpoints
+from kubeclient.etcd3_endpoints import EtcdEndpoints
 from kubeclient.etcd3_watch import KeyValue, Watch, key_value, prefix_end
 from skiff_pb.etcd import rpc_pb2
 
@@ -77,7 +77,7 @@ class EtcdClient:
         clock = clock or SystemClock()
         self._timeout = timeout
         self._clock = clock
-        self._endpoints = Endpoints(endpoints, tls, clock, self._moved)
+        self._endpoints = EtcdEndpoints(endpoints, tls, clock, self._moved)
         self._watches: WeakSet[Watch] = WeakSet()
 
     async def close(self) -> None:

@@ -27,13 +27,13 @@ SEARCH_SECONDS = 1.0
 #: A member whose calls fail may stay in use if it answers that it has a leader. If calls still fail so many seconds
 #: after the first failure, the client leaves it anyway: earlier ones may have been sent before that failure. After the
 #: second number of seconds the first failure is forgotten.
-SAME_FAILURE_SECONDS, FORGIVEN_SECONDS = 3.0, 30.0
+SAME_FAILURE_SECONDS, FAILURE_RESET_SECONDS = 3.0, 30.0
 #: After a search to which no other member answered, calls wait for no other search for so long: this host is probably
 #: cut off, and clients of the apiserver should go on at another one. A member on this host then refuses them at once.
 ALONE_SECONDS = 3.0
 #: The client returns to the member on this host after the first number of seconds. The time doubles, up to the second
 #: number, with each stay there that was shorter than the second number.
-HOME_SECONDS, LONGEST_HOME_SECONDS = 10.0, 600.0
+FAILBACK_SECONDS, MAX_FAILBACK_SECONDS = 10.0, 600.0
 
 
 def target_of(endpoint: str) -> str:
@@ -43,7 +43,7 @@ def target_of(endpoint: str) -> str:
     return rest.rstrip("/")
 
 
-class Endpoints:
+class EtcdEndpoints:
     """The known etcd endpoints and the active one, `present`. `moved` is called after each switch."""
 
     def __init__(
@@ -67,7 +67,7 @@ class Endpoints:
         self._alone_until = float("-inf")
         self._return: asyncio.Task[None] | None = None
         self._returned_at = float("-inf")
-        self._away_seconds = HOME_SECONDS
+        self._away_seconds = FAILBACK_SECONDS
         self._first_failure = float("-inf")
 
     async def close(self) -> None:
@@ -117,7 +117,7 @@ class Endpoints:
         if failed is not self.present or self.search is not None or len(self.all) < 2:
             return
         now = self._clock.monotonic()
-        if now - self._first_failure > FORGIVEN_SECONDS:
+        if now - self._first_failure > FAILURE_RESET_SECONDS:
             self._first_failure = now
         may_stay = now - self._first_failure < SAME_FAILURE_SECONDS
         at = self.all.index(failed)
@@ -155,8 +155,8 @@ class Endpoints:
         if channel is self._home:
             self._returned_at = now
         elif self.present is self._home:
-            was_short = now - self._returned_at < LONGEST_HOME_SECONDS
-            self._away_seconds = min(2 * self._away_seconds, LONGEST_HOME_SECONDS) if was_short else HOME_SECONDS
+            was_short = now - self._returned_at < MAX_FAILBACK_SECONDS
+            self._away_seconds = min(2 * self._away_seconds, MAX_FAILBACK_SECONDS) if was_short else FAILBACK_SECONDS
         self.present = channel
         self._moved()
         if self._home not in (None, channel) and (self._return is None or self._return.done()):

@@ -14,7 +14,7 @@ import msgspec
 from component_base.clock import Clock
 from component_base.http2.channel import RequestStream
 from component_base.rpc import Code, RpcError
-from kubeclient.etcd3_endpoints import Endpoints
+from kubeclient.etcd3_endpoints import EtcdEndpoints
 from skiff_pb.etcd import rpc_pb2
 
 log = logging.getLogger(__name__)
@@ -62,7 +62,9 @@ def _after(last: KeyValue, events: list[KeyValue]) -> list[KeyValue]:
 class Watch:
     """A resumable etcd watch of [key, range_end) from `start_revision`; 0 starts when the server creates the watch."""
 
-    def __init__(self, endpoints: Endpoints, clock: Clock, key: bytes, range_end: bytes, start_revision: int) -> None:
+    def __init__(
+        self, endpoints: EtcdEndpoints, clock: Clock, key: bytes, range_end: bytes, start_revision: int
+    ) -> None:
         self._endpoints = endpoints
         self._clock = clock
         self._key, self._range_end = key, range_end

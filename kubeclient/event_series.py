@@ -20,7 +20,7 @@ FINISH_SECONDS, REFRESH_SECONDS = 360.0, 1800.0
 class _Series:
     """`body` is None while there was only one event."""
 
-    seen: events.Seen
+    seen: events.ObservedEvent
     last: float
     written: float
     body: Obj | None = None
@@ -40,7 +40,7 @@ class SeriesRecorder(events.EventRecorder):
         found = self._series.get(key)
         if found is None or now - found.last > FINISH_SECONDS:
             name, namespace = events.event_name(reference["name"], now), reference.get("namespace") or "default"
-            seen = events.Seen(name, namespace, now, 0)
+            seen = events.ObservedEvent(name, namespace, now, 0)
             found = self._series[key] = _Series(seen, now, now)
             if len(self._series) > events.MAX_REMEMBERED:
                 self._series.popitem(last=False)

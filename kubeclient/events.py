@@ -17,9 +17,9 @@ import msgspec
 from apimachinery import Obj, names, timestamps
 from apimachinery.errors import StatusError, tolerate
 from component_base.clock import Clock
+from component_base.error_isolation import ErrorIsolator
 from component_base.rng import uuid4
 from component_base.token_buckets import TokenBuckets
-from component_base.troubles import Troubles
 from kubeclient.failures import failures
 from kubeclient.rest import STRATEGIC, RestClient
 
@@ -41,7 +41,7 @@ MAX_MESSAGE = 1024
 COMBINED = "(combined from similar events): "
 
 
-class Seen(msgspec.Struct, array_like=True):
+class ObservedEvent(msgspec.Struct, array_like=True):
     name: str
     namespace: str
     first: float
@@ -49,7 +49,7 @@ class Seen(msgspec.Struct, array_like=True):
     stored: bool = False
 
 
-_unpacked = msgspec.msgpack.Decoder(dict[bytes, Seen]).decode
+_unpacked = msgspec.msgpack.Decoder(dict[bytes, ObservedEvent]).decode
 
 
 @dataclass(slots=True)
@@ -58,7 +58,7 @@ class _Similar:
     messages: set[str] = field(default_factory=set)
 
 
-class Correlator:
+class EventCorrelator:
     """Decides whether an event is created, counted or dropped. Pure; `now` is wall time.
 
     Call `forget` from time to time: what was remembered of objects that are gone would stay for ever.
@@ -68,13 +68,15 @@ class Correlator:
         self._component = component
         self._host = host
         #: By a digest of everything that makes two events equal, which itself would take ten times the memory.
-        self._seen: OrderedDict[bytes, Seen] = OrderedDict()
+        self._seen: OrderedDict[bytes, ObservedEvent] = OrderedDict()
         self._packed = b""
         self._told_at = 0.0
         self._similar: OrderedDict[tuple[str, ...], _Similar] = OrderedDict()
         self._buckets = TokenBuckets(1 / REFILL_SECONDS, BURST, MAX_REMEMBERED)
 
-    def correlate(self, reference: Obj, kind: str, reason: str, message: str, now: float) -> tuple[Obj, Seen] | None:
+    def correlate(
+        self, reference: Obj, kind: str, reason: str, message: str, now: float
+    ) -> tuple[Obj, ObservedEvent] | None:
         """The event to create, or the earlier one with a higher count; None if there are too many."""
         who = tuple(str(reference.get(k, "")) for k in ("apiVersion", "kind", "namespace", "name", "uid", "fieldPath"))
         if not self._buckets.take((*who[:5], kind), now):
@@ -89,7 +91,7 @@ class Correlator:
         seen = self._seen.get(key)
         if seen is None:
             namespace = sys.intern(who[2] or "default")
-            seen = self._seen[key] = Seen(event_name(who[3], now), namespace, now, 0)
+            seen = self._seen[key] = ObservedEvent(event_name(who[3], now), namespace, now, 0)
             if len(self._seen) > MAX_REMEMBERED:
                 self._seen.popitem(last=False)
         self._seen.move_to_end(key)
@@ -136,9 +138,9 @@ class EventRecorder:
         self._client = client
         self._component, self._host = component, host
         self._clock = clock
-        self._correlator = Correlator(component, host)
-        self._queue: asyncio.Queue[tuple[Obj, Seen]] = asyncio.Queue(MAX_QUEUED)
-        self._troubles = Troubles(f"events of {component}")
+        self._correlator = EventCorrelator(component, host)
+        self._queue: asyncio.Queue[tuple[Obj, ObservedEvent]] = asyncio.Queue(MAX_QUEUED)
+        self._troubles = ErrorIsolator(f"events of {component}")
 
     def event(self, reference: Obj, type: str, reason: str, message: str) -> None:
         """Queues an Event about `reference`, an ObjectReference (kind, namespace, name, uid, apiVersion, fieldPath)."""
@@ -146,7 +148,7 @@ class EventRecorder:
         if found is not None:
             self._put(*found)
 
-    def _put(self, body: Obj, seen: Seen) -> None:
+    def _put(self, body: Obj, seen: ObservedEvent) -> None:
         try:
             self._queue.put_nowait((body, seen))
         except asyncio.QueueFull:
@@ -167,7 +169,7 @@ class EventRecorder:
 
     async def _write_all(self) -> None:
         """Events about one object are written in their order, others side by side."""
-        held: tuple[Obj, Seen] | None = None
+        held: tuple[Obj, ObservedEvent] | None = None
         while True:
             event, held = held or await self._queue.get(), None
             batch = {_about(event[0]): event}
@@ -179,7 +181,7 @@ class EventRecorder:
                     batch[_about(event[0])] = event
             await asyncio.gather(*(self._deliver(body, seen) for body, seen in batch.values()))
 
-    async def _deliver(self, body: Obj, seen: Seen) -> None:
+    async def _deliver(self, body: Obj, seen: ObservedEvent) -> None:
         for attempt in range(TRIES):
             try:
                 await self._write(body, seen)
@@ -194,7 +196,7 @@ class EventRecorder:
                 self._troubles.note(body["involvedObject"].get("name", ""))
                 return
 
-    async def _write(self, body: Obj, seen: Seen) -> None:
+    async def _write(self, body: Obj, seen: ObservedEvent) -> None:
         collection = f"/api/v1/namespaces/{seen.namespace}/events"
         if seen.stored:
             with tolerate(404):  # the Event has expired after its hour: create a new one
@@ -215,7 +217,9 @@ class EventRecorder:
         return {k: body[k] for k in ("count", "lastTimestamp", "message")}
 
 
-def event_body(seen: Seen, reference: Obj, type: str, reason: str, message: str, component: str, instance: str) -> Obj:
+def event_body(
+    seen: ObservedEvent, reference: Obj, type: str, reason: str, message: str, component: str, instance: str
+) -> Obj:
     """Returns the Event fields common to both recorders. `component` and `instance` identify the reporter."""
     return {
         "apiVersion": "v1",

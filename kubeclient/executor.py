@@ -20,7 +20,7 @@ from component_base.clock import Clock
 from component_base.tasks import first_of, for_each
 from kubeclient.events import EventRecorder
 from kubeclient.failures import failures
-from kubeclient.informer import METADATA_LIST, Informer, Informers
+from kubeclient.informer import METADATA_LIST, Informer, InformerFactory
 from kubeclient.plan import Action, Batches, Create, Delete, Event, Patch, Plan, Replace, collection_and_key
 from kubeclient.rest import RestClient
 
@@ -28,15 +28,15 @@ log = logging.getLogger(__name__)
 T = TypeVar("T")
 
 #: How long a plan waits for a cache to show a write; then it continues, as upstream's expectations do.
-PATIENCE = 30.0
+EXPECTATIONS_TIMEOUT_SECONDS = 30.0
 #: How long a creation without an answer may still be on its way into the store; upstream's Jobs wait as long.
-DOUBT_SECONDS = 1.0
+UNCONFIRMED_CREATE_SECONDS = 1.0
 #: How many actions run side by side: of one batch, and of all plans. Each needs a connection.
 MAX_SLICE, MAX_ACTIONS = 32, 160
 
 
-class Executor:
-    def __init__(self, client: RestClient, informers: Informers, recorder: EventRecorder, clock: Clock) -> None:
+class PlanExecutor:
+    def __init__(self, client: RestClient, informers: InformerFactory, recorder: EventRecorder, clock: Clock) -> None:
         self._client = client
         self.informers = informers
         self._recorder = recorder
@@ -51,7 +51,9 @@ class Executor:
         return max(self._doubts[key][0] - self._clock.monotonic(), 0.0) if key in self._doubts else 0.0
 
     async def caught_up(self, key: Hashable) -> None:
-        """Waits until the informer caches show all writes for this key, at most `PATIENCE`. Raises `failures()`."""
+        """Waits until the informer caches show all writes for this key, at most `EXPECTATIONS_TIMEOUT_SECONDS`. Raises
+        `failures()`.
+        """
         if key in self._doubts:
             for path, labels in self._doubts[key][1]:
                 with tolerate(400, 403, 404):  # asking again would hold up this key for ever
@@ -63,7 +65,7 @@ class Executor:
         if not waits:
             return
         everything = asyncio.gather(*(informer.wait_for(seen) for informer, seen in waits))
-        await first_of(everything, self._clock.sleep(PATIENCE))
+        await first_of(everything, self._clock.sleep(EXPECTATIONS_TIMEOUT_SECONDS))
         if behind := [informer.path for informer, seen in waits if not seen()]:
             log.warning("the caches of %s do not show what was written for %s", behind, key)
 
@@ -80,7 +82,7 @@ class Executor:
                 self._unseen[other] = waits
         await self._in_order(key, plan.batches)
         rejections: list[StatusError] = []
-        for part in _slices(plan.apart):
+        for part in _slow_start_batches(plan.apart):
             results = await asyncio.gather(*(self._in_order(key, one) for one in part), return_exceptions=True)
             for result in results:
                 if isinstance(result, StatusError):
@@ -91,13 +93,13 @@ class Executor:
                 break
         if rejections:
             # The runner gives up a key whose namespace is being deleted, but here that is only one object of many.
-            raise next((one for one in rejections if not is_namespace_ending(one)), rejections[0])
+            raise next((one for one in rejections if not is_namespace_terminating(one)), rejections[0])
 
     async def _in_order(self, key: Hashable, batches: Batches) -> None:
         for batch in batches:
             # Quotas only refuse creations. For other actions, the first one shows whether they are allowed.
             creates = any(isinstance(action, Create) for action in batch)
-            for part in _slices(batch) if creates else (batch[:1], batch[1:]):
+            for part in _slow_start_batches(batch) if creates else (batch[:1], batch[1:]):
                 await for_each(part, partial(self._act, key), MAX_SLICE)
 
     async def _act(self, key: Hashable, action: Action) -> None:
@@ -107,7 +109,7 @@ class Executor:
                 name = await self._perform(key, action)
         except StatusError as error:
             # Expected, so not reported: the namespace is being deleted, or an earlier object of the name is.
-            if announce is not None and not is_namespace_ending(error) and error.reason != "AlreadyExists":
+            if announce is not None and not is_namespace_terminating(error) and error.reason != "AlreadyExists":
                 for reason, message in filter(None, (announce.failed, announce.prevented)):
                     self._recorder.event(announce.reference, "Warning", reason, message.format(error=error))
             raise
@@ -154,7 +156,10 @@ class Executor:
             if not metadata.get("name") and not (isinstance(error, StatusError) and error.code < 500):
                 labels = ",".join(f"{name}={value}" for name, value in (metadata.get("labels") or {}).items())
                 _, places = self._doubts.get(key, (0.0, set()))
-                self._doubts[key] = self._clock.monotonic() + DOUBT_SECONDS, places | {(action.path, labels)}
+                self._doubts[key] = (
+                    self._clock.monotonic() + UNCONFIRMED_CREATE_SECONDS,
+                    places | {(action.path, labels)},
+                )
             raise
         self._expect_version(key, action.path, created)
         return str(created["metadata"]["name"])
@@ -180,7 +185,7 @@ class Executor:
         self._unseen.setdefault(key, []).append((informer, seen))
 
 
-def _slices(items: Sequence[T]) -> Iterator[Sequence[T]]:
+def _slow_start_batches(items: Sequence[T]) -> Iterator[Sequence[T]]:
     """The first one alone, then twice as many each time, so that a quota that refuses gets few requests."""
     size, start = 1, 0
     while start < len(items):
@@ -188,6 +193,6 @@ def _slices(items: Sequence[T]) -> Iterator[Sequence[T]]:
         start, size = start + size, min(size * 2, MAX_SLICE)
 
 
-def is_namespace_ending(error: StatusError) -> bool:
+def is_namespace_terminating(error: StatusError) -> bool:
     """Whether the request was refused because the namespace is being deleted."""
     return any(cause.get("reason") == "NamespaceTerminating" for cause in error.causes)

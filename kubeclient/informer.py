@@ -7,7 +7,7 @@ run on the event loop's thread, one change at a time. They must be quick, and mu
 
 One object never stops the others. If a handler raises an error, it gets this object again later, with the last state
 that it took as the old one. An object that does not fit the view is left out, and an index lacks objects for which its
-function raises an error. `component_base/troubles.py` tells how this is shown.
+function raises an error. `component_base/error_isolation.py` tells how this is shown.
 """
 
 import asyncio
@@ -20,12 +20,12 @@ import msgspec
 
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
+from component_base.error_isolation import ErrorIsolator
 from component_base.late_httpx import httpx
 from component_base.rng import Rng, system_rng
 from component_base.tasks import spawn, wait_at_most
-from component_base.troubles import Troubles
 from kubeclient.events import EventRecorder, reference_to
-from kubeclient.rest import WATCH_SECONDS, WatchEvent, refusal
+from kubeclient.rest import WATCH_SECONDS, WatchEvent, error_from_response
 from kubeclient.views import BriefMeta
 
 log = logging.getLogger(__name__)
@@ -68,11 +68,11 @@ _head = msgspec.json.Decoder(_Head).decode
 _list = msgspec.json.Decoder(_List).decode
 
 
-class Expired(Exception):
+class WatchExpiredError(Exception):
     """The watch cannot continue: list again."""
 
 
-class Source(Protocol):
+class ListerWatcher(Protocol):
     """What an informer needs of a client. `RestClient` has it."""
 
     #: Set while the server answers.
@@ -91,7 +91,7 @@ class Informer(Generic[V]):
 
     def __init__(
         self,
-        client: Source,
+        client: ListerWatcher,
         path: str,
         view: type[V],
         clock: Clock,
@@ -126,7 +126,7 @@ class Informer(Generic[V]):
         self._objects: dict[str, V] = {}
         self._handlers: list[Handler[V]] = []
         self._recorder = recorder
-        self._troubles = Troubles(f"watching {path}", self.complain)
+        self._troubles = ErrorIsolator(f"watching {path}", self.complain)
         #: For each key and handler (by its place) whose last call failed: the state before it, None for a new object.
         self._behind: dict[tuple[str, int], V | None] = {}
         #: By the key that they wait for, None for all.
@@ -276,7 +276,7 @@ class Informer(Generic[V]):
                     fruitless = fruitless + 1 if self._since == since and self._clock.monotonic() < soon else 0
                     if fruitless > 1:  # a tunnel without a server behind it closes each connection at once
                         await self._clock.sleep(FIRST_DELAY * (1 + self._rng.random()))
-            except Expired:
+            except WatchExpiredError:
                 self._since = ""
                 continue
             except Exception as error:  # a service cannot do without its copy, so nothing ends this loop
@@ -330,7 +330,8 @@ class Informer(Generic[V]):
             response = _list(await self._client.get_bytes(self.path, params, self._list_type))
         except StatusError as error:
             if any(cause.get("reason") == "ResourceVersionTooLarge" for cause in error.causes):
-                raise Expired from error  # the store was restored from a backup and is now older than the copy
+                # the store was restored from a backup and is now older than the copy
+                raise WatchExpiredError from error
             raise
         if resumes:
             return
@@ -363,7 +364,7 @@ class Informer(Generic[V]):
                 self._since = self.apply(event) or self._since
         except StatusError as error:
             if error.code == 410:
-                raise Expired from error
+                raise WatchExpiredError from error
             raise
         except httpx.RemoteProtocolError:
             pass  # the apiserver stopped in the middle of a chunk; the events before it are valid
@@ -371,7 +372,7 @@ class Informer(Generic[V]):
     def apply(self, event: WatchEvent) -> str:
         """Applies one event; returns its resourceVersion. Raises StatusError for an ERROR event."""
         if event.type == "ERROR":
-            raise refusal(500, event.object)
+            raise error_from_response(500, event.object)
         is_state = event.type in ("ADDED", "MODIFIED") or (event.type == "DELETED" and self._last_words)
         meta = self._put(event.object) if is_state else _head(event.object).metadata
         if event.type == "BOOKMARK":
@@ -478,10 +479,10 @@ def _key(meta: _Meta) -> str:
     return f"{meta.namespace}/{meta.name}" if meta.namespace else meta.name
 
 
-class Informers:
+class InformerFactory:
     """One informer per collection, shared by all its readers in this process."""
 
-    def __init__(self, client: Source, clock: Clock, recorder: EventRecorder | None = None) -> None:
+    def __init__(self, client: ListerWatcher, clock: Clock, recorder: EventRecorder | None = None) -> None:
         """With a `recorder`, objects in trouble get an event."""
         self._client = client
         self._clock = clock

@@ -64,7 +64,7 @@ class KubeConfig:
     insecure: bool = False
     #: The URL of an HTTP proxy that leads to the server.
     proxy: str | None = None
-    #: A file that may list further apiservers of this cluster; see `servers.py`.
+    #: A file that may list further apiservers of this cluster; see `failover.py`.
     others: Path | None = None
     #: Asks the user's program for credentials: fields of this class, good until `expires` (seconds since the epoch).
     login: Callable[[], Mapping[str, Any]] | None = None

@@ -6,21 +6,21 @@ from contextlib import suppress
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
-from apimachinery.schema.json_body import SyntaxProblem
-from kubeclient.catalog import Catalog, UnknownResource, catalog
+from apimachinery.schema.json_body import BodySyntaxError
 from kubeclient.discovery import Resource, documents
 from kubeclient.rest import APPLY, MERGE, RestClient
+from kubeclient.rest_mapper import RESTMapper, UnknownResourceError, catalog
 
 #: How long the apiserver may take to serve a new CustomResourceDefinition.
 ESTABLISH_SECONDS = 10.0
-LOOK_AGAIN_SECONDS = 0.1
+POLL_SECONDS = 0.1
 
 
 class ObjectRefused(Exception):
     """A manifest or resource name is invalid; the message says why."""
 
 
-class Objects:
+class ObjectClient:
     """The object operations behind `skiff.testing`, which calls them by name. Arguments and results are JSON; errors
     are StatusError or ObjectRefused.
     """
@@ -29,7 +29,7 @@ class Objects:
         """`owner` is the field manager of all writes."""
         self._client = client
         self._owner = owner
-        self._catalog = Catalog((), ())
+        self._catalog = RESTMapper((), ())
 
     async def learn(self) -> None:
         self._catalog = catalog(await documents(self._client))
@@ -132,7 +132,7 @@ class Objects:
     async def _named(self, word: str, api_version: str = "") -> Resource:
         """`word` is as kubectl takes it: `deploy`, `deployments.apps` or `deployments.v1.apps`; or a version's kind."""
         for _ in range(2):  # it may be new
-            with suppress(UnknownResource):
+            with suppress(UnknownResourceError):
                 return self._catalog.of_kind(api_version, word) if api_version else self._catalog.find(word)
             await self.learn()
         raise ObjectRefused(f"the cluster has no resource {word!r}; is its CustomResourceDefinition applied?")
@@ -156,7 +156,7 @@ class Objects:
 
     async def _rest(self) -> None:
         """Gives the controllers time."""
-        await asyncio.sleep(LOOK_AGAIN_SECONDS)
+        await asyncio.sleep(POLL_SECONDS)
 
 
 def _documents(obj: Obj | str, file: str = "") -> list[tuple[str, Obj]]:
@@ -171,7 +171,7 @@ def _documents(obj: Obj | str, file: str = "") -> list[tuple[str, Obj]]:
             place = f"{file}, document {number}" if file else f"document {number}"
             try:
                 document = yaml_body.parse(part.encode())[0]
-            except SyntaxProblem as error:
+            except BodySyntaxError as error:
                 raise ObjectRefused(f"{place}: this is no YAML: {error}") from None
             if document and not isinstance(document, dict):
                 raise ObjectRefused(f"{place}: this is no object with apiVersion and kind")

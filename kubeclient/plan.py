@@ -16,7 +16,7 @@ from kubeclient.rest import MERGE, STRATEGIC
 
 
 @dataclass(frozen=True, slots=True)
-class Announce:
+class OutcomeEvents:
     """Events to record when the result of an action is known; `{name}` and `{error}` are filled in."""
 
     reference: Obj
@@ -32,7 +32,7 @@ class Create:
     path: str
     body: Obj
     exists_is_fine: bool = False
-    announce: Announce | None = None
+    announce: OutcomeEvents | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +62,7 @@ class Delete:
     resource_version: str = ""
     propagation: str = "Background"
     grace_seconds: int | None = None
-    announce: Announce | None = None
+    announce: OutcomeEvents | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,11 +20,11 @@ from apimachinery import Obj
 from apimachinery.errors import StatusError, from_body, tolerate
 from component_base.clock import Clock, SystemClock
 from component_base.late_httpx import httpx
+from component_base.metric_types import Counter, DurationHistogram
 from component_base.size_limits import chunks_of, read_limited
-from component_base.tallies import Counter, Durations
-from kubeclient.connections import CONNECT_SECONDS, Connections, Reply, Wire, target
+from kubeclient.connection_pool import CONNECT_SECONDS, ConnectionPool, RoundTripper, StreamedResponse, target
+from kubeclient.failover import FailoverRoundTripper, read_server_urls
 from kubeclient.kubeconfig import KubeConfig, TokenSource
-from kubeclient.servers import Servers, listed
 
 Params = Mapping[str, str] | Sequence[tuple[str, str]]
 
@@ -40,7 +40,7 @@ WATCH_SECONDS = 420
 MAX_EVENT_BYTES = 64 * 1024 * 1024
 
 REQUESTS = Counter("rest_client_requests_total", "Requests to apiservers", ("code", "method", "host"))
-ANSWERED_AFTER = Durations(
+REQUEST_LATENCY = DurationHistogram(
     "rest_client_request_duration_seconds",
     "How long requests take until their answer begins",
     ("verb", "host"),
@@ -75,7 +75,7 @@ class RestResponse(NamedTuple):
         return self.content.decode("utf-8", "replace")
 
 
-class Tokens(Protocol):
+class TokenProvider(Protocol):
     """Issues bearer tokens while the client is in use."""
 
     async def token(self) -> str: ...
@@ -107,37 +107,39 @@ class RestClient:
         self.rests = True
         self._clock = clock or SystemClock()
         self._tokens = TokenSource(config)
-        self._issued: Tokens | None = None
+        self._issued: TokenProvider | None = None
         self._user_agent = user_agent
         self._transport = transport
         self._wire = self._connections(config)
         self._host = urlsplit(config.server).netloc
 
-    def with_tokens(self, tokens: Tokens) -> RestClient:
+    def with_tokens(self, tokens: TokenProvider) -> RestClient:
         """A client with other credentials that shares this one's connections, and is closed together with it."""
         other = copy.copy(self)
         other._issued = tokens
         return other
 
-    def _connections(self, config: KubeConfig) -> Wire:
+    def _connections(self, config: KubeConfig) -> RoundTripper:
         if self._transport is not None:
-            from kubeclient.httpx_wire import HttpxWire
+            from kubeclient.httpx_transport import HttpxRoundTripper
 
-            return HttpxWire(config.server, self._transport)
+            return HttpxRoundTripper(config.server, self._transport)
         tls = config.ssl_context() if config.server.startswith("https") else None
         if config.proxy:
-            from kubeclient.httpx_wire import through_proxy
+            from kubeclient.httpx_transport import through_proxy
 
             return through_proxy(config, tls)
 
         shared = cache(partial(config.ssl_context, "h2", "http/1.1")) if tls is not None and self.shares else None
 
-        def reach(server: str, connect_seconds: Callable[[], float]) -> Connections:
-            return Connections(server, tls, config.tls_server_name, connect_seconds=connect_seconds, shared_tls=shared)
+        def reach(server: str, connect_seconds: Callable[[], float]) -> ConnectionPool:
+            return ConnectionPool(
+                server, tls, config.tls_server_name, connect_seconds=connect_seconds, shared_tls=shared
+            )
 
         if tls is None or config.others is None:
             return reach(config.server, lambda: CONNECT_SECONDS)
-        return Servers(config.server, partial(listed, config.others), reach)
+        return FailoverRoundTripper(config.server, partial(read_server_urls, config.others), reach)
 
     async def use(self, config: KubeConfig) -> None:
         """Changes the credentials. With another certificate, open watches break and are reopened."""
@@ -196,7 +198,7 @@ class RestClient:
         query.append(("watch", "true"))
         reply = await self._send("GET", target(path, query), {"Accept": accept}, None, seconds + 30.0)
         try:
-            await _accepted(reply)
+            await _raise_for_status(reply)
             async for line in _lines(reply, rest_seconds if self.rests else 0.0):
                 event = decode_event(line)
                 yield WatchEvent(event.type, bytes(event.object))
@@ -209,7 +211,7 @@ class RestClient:
         """Yields a body as it arrives, such as a followed log. The server may be silent for `patience` seconds."""
         reply = await self._send("GET", target(path, _pairs(params)), {"Accept": "*/*"}, None, patience)
         try:
-            await _accepted(reply)
+            await _raise_for_status(reply)
             while chunk := await reply.chunk():
                 yield chunk
         finally:
@@ -232,7 +234,7 @@ class RestClient:
         where = target(path, _pairs(params))
         reply = await self._send(method, where, headers or {}, content, self.request_seconds)
         try:
-            await _accepted(reply)
+            await _raise_for_status(reply)
             body = await (reply.body() if max_bytes is None else read_limited(chunks_of(reply.chunk), max_bytes))
             return RestResponse(reply.status, body, reply.header("warning"))
         finally:
@@ -240,7 +242,7 @@ class RestClient:
 
     async def _send(
         self, method: str, where: str, headers: Mapping[str, str], content: bytes | None, patience: float | None
-    ) -> Reply:
+    ) -> StreamedResponse:
         """Returns when the answer's headers have arrived."""
         sent = {"User-Agent": self._user_agent, "Accept": "application/json", **self._headers(), **headers}
         if self._issued is None:
@@ -256,7 +258,7 @@ class RestClient:
 
     async def _exchange(
         self, method: str, where: str, headers: Mapping[str, str], content: bytes | None, patience: float | None
-    ) -> Reply:
+    ) -> StreamedResponse:
         host, began, code = self._host, self._clock.monotonic(), "<error>"
         try:
             reply = await self._wire.send(method, where, headers, content, patience)
@@ -269,7 +271,7 @@ class RestClient:
             raise
         finally:
             REQUESTS.add(code, method, host)
-            ANSWERED_AFTER.observe(self._clock.monotonic() - began, method, host)
+            REQUEST_LATENCY.observe(self._clock.monotonic() - began, method, host)
 
     async def _json(
         self,
@@ -296,9 +298,9 @@ class RestClient:
         return {"Authorization": f"Bearer {token}"} if token else {}
 
 
-async def _accepted(reply: Reply) -> None:
+async def _raise_for_status(reply: StreamedResponse) -> None:
     if reply.status >= 400:
-        raise refusal(reply.status, await read_limited(chunks_of(reply.chunk), MAX_EVENT_BYTES))
+        raise error_from_response(reply.status, await read_limited(chunks_of(reply.chunk), MAX_EVENT_BYTES))
 
 
 def _pairs(params: Params | None) -> list[tuple[str, str]]:
@@ -307,7 +309,7 @@ def _pairs(params: Params | None) -> list[tuple[str, str]]:
     return list(params.items()) if isinstance(params, Mapping) else list(params)
 
 
-async def _lines(reply: Reply, rest_seconds: float) -> AsyncIterator[bytes]:
+async def _lines(reply: StreamedResponse, rest_seconds: float) -> AsyncIterator[bytes]:
     """Yields lines as bytes; joins chunks without copying the remaining data for each line."""
     parts: list[bytes] = []
     size = 0
@@ -326,7 +328,7 @@ async def _lines(reply: Reply, rest_seconds: float) -> AsyncIterator[bytes]:
             await reply.rest(rest_seconds)
 
 
-def refusal(code: int, content: bytes) -> StatusError:
+def error_from_response(code: int, content: bytes) -> StatusError:
     """Builds a StatusError from an error response, also if it comes from a proxy and has no Status."""
     try:
         body = json.loads(content)

@@ -15,9 +15,9 @@ from typing import Any
 
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
-from component_base.tallies import Counter
-from component_base.troubles import Troubles
-from kubeclient.executor import Executor, is_namespace_ending
+from component_base.error_isolation import ErrorIsolator
+from component_base.metric_types import Counter
+from kubeclient.executor import PlanExecutor, is_namespace_terminating
 from kubeclient.failures import failures
 from kubeclient.informer import SLICE, Informer
 from kubeclient.plan import Plan
@@ -31,7 +31,7 @@ RECONCILES = Counter("skiff_controller_reconciles_total", "Keys worked on, by re
 SLOW_SECONDS, REST_FACTOR = 0.005, 9
 
 
-class Watcher:
+class BaseController:
     """The base of controllers: enqueues keys on informer events. Most subclasses override `watch`."""
 
     name: str
@@ -47,7 +47,7 @@ class Watcher:
         self.followed.add_key_handler(enqueue)
 
 
-class Controller(Watcher, ABC):
+class Controller(BaseController, ABC):
     """Decides what to write: `reconcile` returns a plan."""
 
     async def prepare(self, key: str) -> None:
@@ -63,7 +63,7 @@ class Controller(Watcher, ABC):
         """Called when the apiserver rejects a planned write; the key is then requeued."""
 
 
-class Syncer(Watcher, ABC):
+class ImperativeController(BaseController, ABC):
     """A controller that needs more than informer caches, and so calls the API itself instead of returning a plan."""
 
     @abstractmethod
@@ -74,7 +74,9 @@ class Syncer(Watcher, ABC):
 class ControllerRunner:
     """Runs one controller with `workers` keys at a time. `run` lasts for ever; cancel it to stop."""
 
-    def __init__(self, controller: Controller | Syncer, executor: Executor, clock: Clock, workers: int = 5) -> None:
+    def __init__(
+        self, controller: Controller | ImperativeController, executor: PlanExecutor, clock: Clock, workers: int = 5
+    ) -> None:
         self._controller = controller
         self._executor = executor
         self._clock = clock
@@ -84,7 +86,7 @@ class ControllerRunner:
         #: For keys whose last plan was slow: its seconds, and the end of their rest.
         self._slow: dict[str, tuple[float, float]] = {}
         self.queue: WorkQueue[str] = WorkQueue(controller.name, clock, controller.max_delay)
-        self._troubles = Troubles(controller.name, lambda key: executor.informers.complain(self.queue.add, key))
+        self._troubles = ErrorIsolator(controller.name, lambda key: executor.informers.complain(self.queue.add, key))
         controller.watch(self.queue.add)
 
     async def run(self) -> None:
@@ -139,7 +141,7 @@ class ControllerRunner:
 
     def _failed(self, key: str, error: Exception) -> None:
         name = self._controller.name
-        if isinstance(error, StatusError) and is_namespace_ending(error):
+        if isinstance(error, StatusError) and is_namespace_terminating(error):
             # The namespace is being deleted, so there is nothing left to do for its objects.
             self.queue.forget(key)
             return
@@ -156,7 +158,7 @@ class ControllerRunner:
         controller = self._controller
         identity = (controller.name, key)
         await self._executor.caught_up(identity)
-        if isinstance(controller, Syncer):
+        if isinstance(controller, ImperativeController):
             return await controller.sync(key, self._clock.now())
         await controller.prepare(key)
         began, (before, _) = self._clock.monotonic(), self._slow.pop(key, (0.0, 0.0))

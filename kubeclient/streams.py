@@ -25,7 +25,7 @@ _ENABLE_PUSH: Final = 2
 
 
 class StreamReply(Http2Stream):
-    """A `kubeclient.connections.Reply`. Reading it raises httpx.TransportError."""
+    """A `kubeclient.connection_pool.StreamedResponse`. Reading it raises httpx.TransportError."""
 
     is_plain = True
 

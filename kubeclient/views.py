@@ -166,7 +166,7 @@ class BalancerPort(Struct, frozen=True):
     protocol: str = "TCP"
 
 
-class BalancerAddress(Struct, frozen=True, omit_defaults=True):
+class LoadBalancerIngress(Struct, frozen=True, omit_defaults=True):
     """An entry of status.loadBalancer.ingress. An absent `ipMode` means VIP."""
 
     ip: str = ""
@@ -176,7 +176,7 @@ class BalancerAddress(Struct, frozen=True, omit_defaults=True):
 
 
 class LoadBalancerStatus(Struct, frozen=True):
-    ingress: list[BalancerAddress] = []
+    ingress: list[LoadBalancerIngress] = []
 
 
 class StatusWithBalancer(Struct, frozen=True):

@@ -11,7 +11,7 @@ from collections.abc import Hashable
 from typing import Generic, TypeVar
 
 from component_base.clock import Clock
-from component_base.tallies import Counter, Durations, Gauge
+from component_base.metric_types import Counter, DurationHistogram, Gauge
 from component_base.tasks import spawn
 
 K = TypeVar("K", bound=Hashable)
@@ -23,8 +23,12 @@ _BUCKETS = tuple(10.0**power for power in range(-8, 2))
 ADDS = Counter("workqueue_adds_total", "Keys that were added to a queue.", ("name",))
 RETRIES = Counter("workqueue_retries_total", "Keys that were added again after a failure.", ("name",))
 DEPTH = Gauge("workqueue_depth", "Keys that wait in a queue.", ("name",))
-QUEUE_SECONDS = Durations("workqueue_queue_duration_seconds", "How long keys wait in a queue.", ("name",), _BUCKETS)
-WORK_SECONDS = Durations("workqueue_work_duration_seconds", "How long the work on a key takes.", ("name",), _BUCKETS)
+QUEUE_SECONDS = DurationHistogram(
+    "workqueue_queue_duration_seconds", "How long keys wait in a queue.", ("name",), _BUCKETS
+)
+WORK_SECONDS = DurationHistogram(
+    "workqueue_work_duration_seconds", "How long the work on a key takes.", ("name",), _BUCKETS
+)
 
 
 class WorkQueue(Generic[K]):

@@ -9,48 +9,54 @@ from component_base.tasks import wait_at_most
 from kubeclient.informer import Informer
 from kubelet import metrics
 from kubelet.api import Api
-from kubelet.containers.cgroups import CgroupTree
+from kubelet.config_object_cache import ConfigObjectCache
+from kubelet.containers.cgroups import CgroupManager
+from kubelet.containers.config_inputs import NodeProperties
 from kubelet.containers.env import Service
-from kubelet.containers.facts import NodeFacts
 from kubelet.containers.resources import is_critical
 from kubelet.containers.sysctls import allowed_sysctls
 from kubelet.cri.client import CriClient
-from kubelet.devices.claims import DeviceDrivers, PodClaims
-from kubelet.devices.pod_devices import PodDevices
+from kubelet.devices.device_manager import DeviceManager
+from kubelet.devices.dra_manager import DraDriverRegistry, DraManager
 from kubelet.devices.pod_resources import PodResources
 from kubelet.events import WARNING, Events, pod_reference
-from kubelet.images.access import ImageAccess
-from kubelet.images.providers import NodeCredentials
+from kubelet.images.credential_providers import NodeCredentials
 from kubelet.images.pull import ImagePuller
-from kubelet.images.records import PullRecords
-from kubelet.machine import Machine
-from kubelet.objects import WatchedObjects
+from kubelet.images.pull_manager import ImagePullManager
+from kubelet.images.pull_records import PullRecords
+from kubelet.machine import MachineInfo
 from kubelet.pod import Pod
-from kubelet.prober.check import check
-from kubelet.prober.workers import Prober
+from kubelet.prober.probes import check
+from kubelet.prober.workers import ProbeManager
 from kubelet.settings import KubeletSettings
-from kubelet.sync.admit import PREEMPTED, NodeOffer, PodFailure, admit, victims
-from kubelet.sync.allocation import Room
-from kubelet.sync.announce import PolicyAnnouncer
-from kubelet.sync.fleet import PodFleet
-from kubelet.sync.parts import NodeState
+from kubelet.sync.admit import PREEMPTED, NodeAdmissionInfo, PodFailure, admit, preemption_victims
+from kubelet.sync.allocation import NodeResourcePool
+from kubelet.sync.dependencies import NodeState
+from kubelet.sync.network_policy_gate import NetworkPolicyGate
 from kubelet.sync.pleg import Pleg
-from kubelet.sync.stop import Stopper
+from kubelet.sync.pod_workers import PodWorkers
+from kubelet.sync.stop import PodStopper
 from kubelet.volumes import mounts
-from kubelet.volumes.csi.mounting import CsiVolumes
-from kubelet.volumes.csi.registry import Drivers, NodeInfo, VolumeLimits
-from kubelet.volumes.grants import Grants
-from kubelet.volumes.node_folders import NodeFolders
-from kubelet.volumes.setup import PodVolumes
+from kubelet.volumes.csi.mounting import CsiMounter
+from kubelet.volumes.csi.registry import CsiNodeInfoManager, PluginManager, VolumeLimitUpdater
+from kubelet.volumes.local_provisioner import LocalProvisioner
+from kubelet.volumes.projected_credentials import ProjectedCredentials
 from kubelet.volumes.standard import DEFAULT_DIRECTORY, StandardVolumes
-from kubelet.volumes.usage import VolumeMeter
+from kubelet.volumes.usage import VolumeStatsCollector
+from kubelet.volumes.volume_manager import VolumeManager
 
 
 class Agent:
     """The kubelet's components and shared state, like upstream's Kubelet struct."""
 
     def __init__(
-        self, settings: KubeletSettings, api: Api, runtime: CriClient, events: Events, clock: Clock, machine: Machine
+        self,
+        settings: KubeletSettings,
+        api: Api,
+        runtime: CriClient,
+        events: Events,
+        clock: Clock,
+        machine: MachineInfo,
     ) -> None:
         self.settings, self.api, self.runtime = settings, api, runtime
         self.events, self.clock, self.machine = events, clock, machine
@@ -59,35 +65,35 @@ class Agent:
         here = {"fieldSelector": f"spec.nodeName={settings.hostname}"}
         # When a pod is deleted by force, its last state tells how long its containers may take to end.
         self.pods = Informer(api, "/api/v1/pods", Pod, clock, here, last_words=True)
-        self.fleet = PodFleet(self, self.pods.synced)
+        self.fleet = PodWorkers(self, self.pods.synced)
         self.pods.add_handler(self.fleet.on_api_change)
         self.services = Informer(api, "/api/v1/services", Service, clock)
         refresh = partial(self.fleet.changed, refresh=True)
-        self.objects = WatchedObjects(api, clock, refresh)
-        self.device_drivers = DeviceDrivers(api, settings.hostname, clock, self._device_health_changed)
-        self.claims = PodClaims(settings.root, api, self.device_drivers)
-        self.devices = PodDevices(settings.root, clock, self._devices_changed, settings.topology, settings.cpus)
+        self.objects = ConfigObjectCache(api, clock, refresh)
+        self.device_drivers = DraDriverRegistry(api, settings.hostname, clock, self._device_health_changed)
+        self.claims = DraManager(settings.root, api, self.device_drivers)
+        self.devices = DeviceManager(settings.root, clock, self._devices_changed, settings.topology, settings.cpus)
         self.pod_resources = PodResources(settings.root, self.fleet.counted, self.devices, self.claims)
-        info = NodeInfo(api, settings.hostname)
+        info = CsiNodeInfoManager(api, settings.hostname)
         others = self.device_drivers, self.devices.plugins
-        self.drivers = Drivers(settings.root, info, clock, self._driver_arrived, *others)
-        self.limits = VolumeLimits(self.drivers, api, clock)
-        self.csi = CsiVolumes(settings.root, settings.hostname, api, self.drivers, mounts, clock, self.state.news.set)
-        grants = Grants(api, clock, settings.hostname, events, refresh)
+        self.drivers = PluginManager(settings.root, info, clock, self._driver_arrived, *others)
+        self.limits = VolumeLimitUpdater(self.drivers, api, clock)
+        self.csi = CsiMounter(settings.root, settings.hostname, api, self.drivers, mounts, clock, self.state.news.set)
+        grants = ProjectedCredentials(api, clock, settings.hostname, events, refresh)
         standard = StandardVolumes(settings.volumes_dir or settings.root / DEFAULT_DIRECTORY)
-        self.volumes = PodVolumes(settings.root, api, self.objects, grants, self.facts, mounts, self.csi, standard)
-        self.meter = VolumeMeter(self.volumes, self.csi, clock)
-        self.folders = NodeFolders(standard, settings.hostname, api, clock, mounts, self.volumes.in_use)
-        self.image_access = ImageAccess(PullRecords(settings.root), settings.image_verification, clock)
+        self.volumes = VolumeManager(settings.root, api, self.objects, grants, self.facts, mounts, self.csi, standard)
+        self.meter = VolumeStatsCollector(self.volumes, self.csi, clock)
+        self.folders = LocalProvisioner(standard, settings.hostname, api, clock, mounts, self.volumes.in_use)
+        self.image_access = ImagePullManager(PullRecords(settings.root), settings.image_verification, clock)
         own = NodeCredentials(settings.root, settings.credential_providers, api, clock)
         self.puller = ImagePuller(runtime, self.image_access, events, clock, own=own, parallel=settings.parallel_pulls)
-        self.prober = Prober(partial(check, runtime=runtime), events, clock, self.fleet.probed)
-        self.stopper = Stopper(runtime, events, clock)
+        self.prober = ProbeManager(partial(check, runtime=runtime), events, clock, self.fleet.probed)
+        self.stopper = PodStopper(runtime, events, clock)
         self.pleg = Pleg(runtime, clock, self.fleet.changed)
-        self.cgroups = CgroupTree()
+        self.cgroups = CgroupManager()
         self.swap_bytes = machine.swap_bytes if settings.memory_swap_behavior == "LimitedSwap" else 0
         self.sysctls = allowed_sysctls(machine.kernel, settings.allowed_unsafe_sysctls)
-        self.announcer = PolicyAnnouncer(settings.network_policy_socket, settings.hostname, clock)
+        self.announcer = NetworkPolicyGate(settings.network_policy_socket, settings.hostname, clock)
 
     def event(self, kind: str, reason: str, message: str) -> None:
         """Records an event about the Node. Before registration, the node name serves as its UID, as in upstream."""
@@ -109,8 +115,8 @@ class Agent:
             if pod.spec.resourceClaims:
                 self.fleet.changed(pod.uid)
 
-    def facts(self) -> NodeFacts:
-        return NodeFacts(
+    def facts(self) -> NodeProperties:
+        return NodeProperties(
             name=self.settings.hostname,
             ips=self.state.ips,
             labels=self.state.labels,
@@ -124,10 +130,10 @@ class Agent:
             allocatable=self.state.allocatable,
         )
 
-    def _offer(self) -> NodeOffer:
+    def _offer(self) -> NodeAdmissionInfo:
         allocatable = self.state.allocatable or {"pods": self.settings.max_pods}
-        plugged = self.devices.plugins.by_resource  # `PodDevices.allocate` counts these
-        return NodeOffer(
+        plugged = self.devices.plugins.by_resource  # `DeviceManager.allocate` counts these
+        return NodeAdmissionInfo(
             self.settings.hostname,
             self.state.labels,
             {name: amount for name, amount in allocatable.items() if name not in plugged},
@@ -150,7 +156,7 @@ class Agent:
 
         Returns an awaitable for their termination, or None if no pod was preempted.
         """
-        victim_pods = victims(pod, self.fleet.counted(pod.uid), self._offer()) if is_critical(pod) else []
+        victim_pods = preemption_victims(pod, self.fleet.counted(pod.uid), self._offer()) if is_critical(pod) else []
         terminations = []
         for victim in victim_pods:
             metrics.PREEMPTIONS.add()
@@ -169,8 +175,8 @@ class Agent:
             await self.devices.release_unknown([uid for uid, one in self.fleet.workers.items() if not one.is_gone])
         await self.devices.allocate(pod)
 
-    def room(self) -> Room:
-        return Room((one.pod for one in self.fleet.workers.values() if one.needs_room), self._offer())
+    def room(self) -> NodeResourcePool:
+        return NodeResourcePool((one.pod for one in self.fleet.workers.values() if one.needs_room), self._offer())
 
     def grant_resizes(self) -> None:
         self.fleet.grant_resizes()

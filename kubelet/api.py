@@ -5,14 +5,14 @@ from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from typing import Any, ParamSpec, Protocol, TypeVar
 
 from apimachinery import Obj
-from kubeclient.informer import Source
+from kubeclient.informer import ListerWatcher
 from kubeclient.rest import STRATEGIC
 
 P = ParamSpec("P")
 T = TypeVar("T")
 
 
-class Api(Source, Protocol):
+class Api(ListerWatcher, Protocol):
     async def get(self, path: str, params: Mapping[str, str] | None = None) -> Obj: ...
     async def create(self, path: str, body: Obj) -> Obj: ...
     async def replace(self, path: str, body: Obj) -> Obj: ...
@@ -28,7 +28,7 @@ def node_path(name: str, subresource: str = "") -> str:
     return f"/api/v1/nodes/{name}" + (f"/{subresource}" if subresource else "")
 
 
-class ApiInTurns:
+class ConcurrencyLimitedApi:
     """An API client that limits concurrent requests, except lists and watches.
 
     Without a limit, a hundred new pods spend more time on TLS than on their requests.

@@ -10,7 +10,7 @@ from component_base.processes import text_of
 
 
 @dataclass(frozen=True, slots=True)
-class Machine:
+class MachineInfo:
     cpus: int
     memory_bytes: int
     kernel: str
@@ -41,10 +41,10 @@ class Machine:
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "i686": "386"}
 
 
-def read_machine(proc: Path = Path("/proc"), etc: Path = Path("/etc"), sys: Path = Path("/sys")) -> Machine:
+def read_machine(proc: Path = Path("/proc"), etc: Path = Path("/etc"), sys: Path = Path("/sys")) -> MachineInfo:
     release = _fields(text_of(etc / "os-release"), "=")
     memory = _fields(text_of(proc / "meminfo"), ":")
-    return Machine(
+    return MachineInfo(
         cpus=len(os.sched_getaffinity(0)) if proc == Path("/proc") else 1,
         memory_bytes=_kib(memory.get("MemTotal", "0")),
         kernel=platform.release(),
@@ -80,25 +80,25 @@ def _huge_pages(folder: Path) -> tuple[tuple[str, int], ...]:
 
 
 @dataclass(frozen=True, slots=True)
-class MemoryUse:
+class MemoryUsage:
     available: int
     #: What processes have written without a file behind it.
     anonymous: int
 
 
-def memory_use() -> MemoryUse:
+def memory_use() -> MemoryUsage:
     fields = _fields(text_of(Path("/proc/meminfo")), ":")
-    return MemoryUse(_kib(fields.get("MemAvailable", "0")), _kib(fields.get("AnonPages", "0")))
+    return MemoryUsage(_kib(fields.get("MemAvailable", "0")), _kib(fields.get("AnonPages", "0")))
 
 
 @dataclass(frozen=True, slots=True)
-class ProcessUse:
+class ProcessUsage:
     started: float
     cpu_seconds: float
     rss: int
 
 
-def process_use(pid: int) -> ProcessUse | None:
+def process_use(pid: int) -> ProcessUsage | None:
     """Returns a process's start time, CPU time and RSS; None if it does not exist."""
     own = text_of(Path(f"/proc/{pid}/stat")).rpartition(")")[2].split()
     boot = next((line for line in text_of(Path("/proc/stat")).splitlines() if line.startswith("btime ")), "")
@@ -106,21 +106,23 @@ def process_use(pid: int) -> ProcessUse | None:
         return None
     tick = os.sysconf("SC_CLK_TCK")
     started = int(boot.split()[1]) + int(own[19]) / tick
-    return ProcessUse(started, (int(own[11]) + int(own[12])) / tick, int(own[21]) * os.sysconf("SC_PAGE_SIZE"))
+    return ProcessUsage(started, (int(own[11]) + int(own[12])) / tick, int(own[21]) * os.sysconf("SC_PAGE_SIZE"))
 
 
 @dataclass(frozen=True, slots=True)
-class Disk:
+class FilesystemStats:
     total: int
     free: int
     inodes: int
     inodes_free: int
 
 
-def read_disk(folder: Path) -> Disk:
+def read_disk(folder: Path) -> FilesystemStats:
     """Reads the filesystem that contains the directory, or its nearest existing parent."""
     facts = os.statvfs(_existing(folder))
-    return Disk(facts.f_blocks * facts.f_frsize, facts.f_bavail * facts.f_frsize, facts.f_files, facts.f_favail)
+    return FilesystemStats(
+        facts.f_blocks * facts.f_frsize, facts.f_bavail * facts.f_frsize, facts.f_files, facts.f_favail
+    )
 
 
 def other_disk(root: Path, places: Iterable[Path]) -> Path | None:

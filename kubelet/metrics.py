@@ -3,26 +3,28 @@
 from collections.abc import Iterator
 
 from apimachinery import Obj
-from component_base.tallies import Counter, Durations
+from component_base.metric_types import Counter, DurationHistogram
 
 KIND, HANDLER = ("operation_type",), ("runtime_handler",)
 OPERATIONS = Counter("kubelet_runtime_operations_total", "Calls of the container runtime, by their kind", KIND)
 OPERATION_ERRORS = Counter("kubelet_runtime_operations_errors_total", "Failed calls of the container runtime", KIND)
-OPERATION_SECONDS = Durations(
+OPERATION_SECONDS = DurationHistogram(
     "kubelet_runtime_operations_duration_seconds",
     "How long calls of the container runtime take",
     KIND,
     tuple(0.005 * 2.5**power for power in range(14)),
 )
-SANDBOX_SECONDS = Durations("kubelet_run_podsandbox_duration_seconds", "How long sandboxes take to start", HANDLER)
+SANDBOX_SECONDS = DurationHistogram(
+    "kubelet_run_podsandbox_duration_seconds", "How long sandboxes take to start", HANDLER
+)
 SANDBOX_ERRORS = Counter("kubelet_run_podsandbox_errors_total", "Sandboxes that could not be started", HANDLER)
-RELIST_SECONDS = Durations("kubelet_pleg_relist_duration_seconds", "How long a look at all containers takes")
-RELIST_INTERVAL = Durations("kubelet_pleg_relist_interval_seconds", "The time between two such looks")
+RELIST_SECONDS = DurationHistogram("kubelet_pleg_relist_duration_seconds", "How long a look at all containers takes")
+RELIST_INTERVAL = DurationHistogram("kubelet_pleg_relist_interval_seconds", "The time between two such looks")
 
 STARTED_PODS = Counter("kubelet_started_pods_total", "Pods whose sandbox was started")
 STARTED_PODS_ERRORS = Counter("kubelet_started_pods_errors_total", "Failures to start a pod's sandbox")
-OWN_USERS = Counter("kubelet_started_user_namespaced_pods_total", "Pods started with `hostUsers: false`")
-OWN_USERS_ERRORS = Counter("kubelet_started_user_namespaced_pods_errors_total", "Those that something failed of")
+USERNS_PODS = Counter("kubelet_started_user_namespaced_pods_total", "Pods started with `hostUsers: false`")
+USERNS_PODS_ERRORS = Counter("kubelet_started_user_namespaced_pods_errors_total", "Those that something failed of")
 STARTED_CONTAINERS = Counter("kubelet_started_containers_total", "Containers started", ("container_type",))
 STARTED_CONTAINERS_ERRORS = Counter(
     "kubelet_started_containers_errors_total", "Failures to start a container", ("container_type", "code")
@@ -30,21 +32,25 @@ STARTED_CONTAINERS_ERRORS = Counter(
 TERMINATED_CONTAINERS = Counter(
     "kubelet_terminated_containers_total", "Containers that have ended", ("container_type", "exit_code", "reason")
 )
-POD_START_SECONDS = Durations(
+POD_START_SECONDS = DurationHistogram(
     "kubelet_pod_start_duration_seconds",
     "From the first sight of a pod until it runs",
     buckets=(
         0.5, 1, 2, 3, 4, 5, 6, 8, 10, 20, 30, 45, 60, 120, 180, 240, 300, 360, 480, 600, 900, 1200, 1800, 2700, 3600,
     ),
 )  # fmt: skip
-WORKER_SECONDS = Durations("kubelet_pod_worker_duration_seconds", "How long a pod's worker takes for one round", KIND)
-CGROUP_SECONDS = Durations("kubelet_cgroup_manager_duration_seconds", "How long work on a pod's cgroup takes", KIND)
+WORKER_SECONDS = DurationHistogram(
+    "kubelet_pod_worker_duration_seconds", "How long a pod's worker takes for one round", KIND
+)
+CGROUP_SECONDS = DurationHistogram(
+    "kubelet_cgroup_manager_duration_seconds", "How long work on a pod's cgroup takes", KIND
+)
 REJECTIONS = Counter("kubelet_admission_rejections_total", "Pods that the node refused", ("reason",))
 EVICTIONS = Counter("kubelet_evictions", "Pods that the node ended for want of a resource", ("eviction_signal",))
 PREEMPTIONS = Counter("kubelet_preemptions", "Pods that the node ended to make room for critical ones")
 ORPHANS = Counter("kubelet_orphaned_runtime_pods_total", "Pods found in the runtime that nobody wants any more")
 
-PULL_SECONDS = Durations(
+PULL_SECONDS = DurationHistogram(
     "kubelet_image_pull_duration_seconds",
     "How long images take to pull, by their size",
     ("image_size_in_bytes",),
@@ -54,7 +60,7 @@ IMAGES_COLLECTED = Counter("kubelet_image_garbage_collected_total", "Unused imag
 IMAGE_VOLUMES = Counter("kubelet_image_volume_requested_total", "Volumes asked for that are images")
 IMAGE_VOLUMES_MOUNTED = Counter("kubelet_image_volume_mounted_succeed_total", "Images mounted as volumes")
 IMAGE_VOLUMES_ERRORS = Counter("kubelet_image_volume_mounted_errors_total", "Images that could not be mounted")
-VOLUME_SECONDS = Durations(
+VOLUME_SECONDS = DurationHistogram(
     "storage_operation_duration_seconds",
     "How long work on a volume takes",
     ("volume_plugin", "operation_name", "status", "migrated"),
@@ -88,20 +94,20 @@ KINDS = {
 }
 
 
-def note_status(before: Obj, after: Obj, waited: float) -> None:
+def record_status_change(before: Obj, after: Obj, waited: float) -> None:
     """Updates the pod start and container termination metrics after a status change.
 
     `waited` is the seconds since the pod was first seen. Each termination counts once, even across kubelet restarts.
     """
     if after.get("phase") == "Running" and before.get("phase") in (None, "", "Pending"):
         POD_START_SECONDS.observe(waited)
-    known = {ended["containerID"] for _, ended in _endings(before)}
-    for kind, ended in _endings(after):
+    known = {ended["containerID"] for _, ended in _terminations(before)}
+    for kind, ended in _terminations(after):
         if ended["containerID"] not in known:
             TERMINATED_CONTAINERS.add(kind, str(ended["exitCode"]), ended.get("reason", ""))
 
 
-def _endings(status: Obj) -> Iterator[tuple[str, Obj]]:
+def _terminations(status: Obj) -> Iterator[tuple[str, Obj]]:
     for key, kind in KINDS.items():
         for container in status.get(key) or ():
             for state in (container.get("state"), container.get("lastState")):

@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 
 from kinds.podspec.node_matching import Toleration
-from kubeclient.agreements.devices import PodClaim
+from kubeclient.contracts.devices import PodClaim
 from kubeclient.views import OwnerReference
 
 Amount = str | int | float

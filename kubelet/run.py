@@ -11,30 +11,30 @@ from component_base.clock import SystemClock
 from component_base.hosts import outward_address
 from component_base.http2.channel import RUNTIME_MESSAGE_BYTES, Http2Channel
 from component_base.rng import system_rng
-from component_base.tasks import all_of, clock_changed, keep_up, run_until
+from component_base.tasks import all_of, clock_changed, restart_on_failure, run_until
 from kubeclient.events import EventRecorder
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 from kubelet.agent import Agent
-from kubelet.api import ApiInTurns
+from kubelet.api import ConcurrencyLimitedApi
 from kubelet.containers.resources import node_cgroup
 from kubelet.credentials.bootstrap import ServingCertificate, ensure_identity, rotate_client
-from kubelet.cri.client import CriClient, RuntimeFailure
+from kubelet.cri.client import CriClient, CriError
+from kubelet.disk_cleanup import DiskCleaner
 from kubelet.machine import read_machine
-from kubelet.node.guard import NodeGuard
-from kubelet.node.host_ports import HostPorts
-from kubelet.node.keeper import NodeKeeper
+from kubelet.node.eviction_manager import EvictionManager
+from kubelet.node.host_ports import HostPortChecker
 from kubelet.node.lease import NodeLease
-from kubelet.node.shutdown import NodeShutdown
-from kubelet.server.front import Guard, HealthApp, Pages
-from kubelet.server.stats import Stats
+from kubelet.node.node_status import NodeStatusManager
+from kubelet.node.shutdown import ShutdownManager
+from kubelet.server.middleware import AuthMiddleware, HealthApp, LazyApiApp
+from kubelet.server.stats import StatsProvider
 from kubelet.settings import KubeletSettings
-from kubelet.storage import Storekeeper
 from kubelet.sync.static import StaticPods
-from kubelet.volumes.expansion import Expander
-from serving.delegated import DelegatedAuth
-from serving.host import HttpServer, HttpsServer
-from serving.trust import KnownClients
+from kubelet.volumes.expansion import VolumeExpander
+from serving.client_ca import ClientCertAuthenticator
+from serving.delegated_auth import DelegatedAuth
+from serving.http_server import HttpServer, HttpsServer
 
 log = logging.getLogger(__name__)
 #: How many requests for pods may be under way. The node's lease and status do not wait for them.
@@ -54,7 +54,7 @@ async def run(settings: KubeletSettings, stop: asyncio.Event) -> None:
         Http2Channel(settings.container_runtime_endpoint, max_message_bytes=RUNTIME_MESSAGE_BYTES), images
     )
     events = EventRecorder(client, "kubelet", settings.hostname, clock)
-    api = ApiInTurns(client, REQUESTS_FOR_PODS)
+    api = ConcurrencyLimitedApi(client, REQUESTS_FOR_PODS)
     agent = Agent(settings, api, runtime, events, clock, await asyncio.to_thread(read_machine))
     agent.state.ips = settings.node_ip or (outward_address(4) or outward_address(6) or "127.0.0.1",)
     service = KubeletService(client, events, agent)
@@ -67,7 +67,7 @@ async def run(settings: KubeletSettings, stop: asyncio.Event) -> None:
         await client.close()
 
 
-def hide_volumes(root: Path) -> None:
+def restrict_volume_dirs(root: Path) -> None:
     """Makes the `pods` and `plugins` directories inaccessible to other host users.
 
     Token and Secret files are readable by containers of any UID, and so may be disks that drivers stage under
@@ -86,12 +86,12 @@ class KubeletService:
         self._client, self._events, self._agent = client, events, agent
         self._clock = clock = agent.clock
         self._certificate = ServingCertificate(settings, clock)
-        self._stats = Stats(agent)
-        self._storekeeper = Storekeeper(agent)
-        self._guard = NodeGuard(agent, self._stats, self._storekeeper.tidy)
-        self._ports = HostPorts(settings.hostname, client, clock, lambda: agent.state.ips, agent.fleet.counted)
+        self._stats = StatsProvider(agent)
+        self._storekeeper = DiskCleaner(agent)
+        self._guard = EvictionManager(agent, self._stats, self._storekeeper.tidy)
+        self._ports = HostPortChecker(settings.hostname, client, clock, lambda: agent.state.ips, agent.fleet.counted)
         self._https: HttpsServer | None = None
-        self._keeper = NodeKeeper(agent, client, self._port, self._on_node)
+        self._keeper = NodeStatusManager(agent, client, self._port, self._on_node)
 
     def _port(self) -> int:
         return self._https.port if self._https is not None else self._settings.port
@@ -102,19 +102,19 @@ class KubeletService:
 
     async def run(self, stop: asyncio.Event) -> None:
         settings, agent = self._settings, self._agent
-        await asyncio.to_thread(hide_volumes, settings.root)
+        await asyncio.to_thread(restrict_volume_dirs, settings.root)
         if settings.cgroups_per_qos:
             limits = node_cgroup(agent.machine.cpus, agent.machine.memory_bytes, settings.reserved)
             await asyncio.to_thread(agent.cgroups.ensure, settings.cgroup_root, limits)
             await asyncio.to_thread(agent.cgroups.recall, settings.cgroup_root)
         await asyncio.to_thread(self._certificate.prepare, agent.state.ips)
         client_ca = settings.client_ca_file
-        authenticate = KnownClients(client_ca, self._clock).user if client_ca is not None else None
+        authenticate = ClientCertAuthenticator(client_ca, self._clock).user if client_ca is not None else None
         auth = DelegatedAuth(
             self._client, self._clock, settings.anonymous_auth, settings.authentication_token_webhook, authenticate
         )
         self._https = HttpsServer(
-            Guard(Pages(agent, self._stats), auth, settings.hostname),
+            AuthMiddleware(LazyApiApp(agent, self._stats), auth, settings.hostname),
             settings.address,
             settings.port,
             self._certificate.certificate,
@@ -130,7 +130,9 @@ class KubeletService:
             await server.start()
         log.info("kubelet of node %s is ready on %s:%d", settings.hostname, settings.address, servers[0].port)
         try:
-            parts = (keep_up(work, getattr(work, "__qualname__", "a part"), self._clock) for work in self._work())
+            parts = (
+                restart_on_failure(work, getattr(work, "__qualname__", "a part"), self._clock) for work in self._work()
+            )
             await run_until(stop, all_of(*parts))
         finally:
             for server in servers:
@@ -155,7 +157,7 @@ class KubeletService:
             await static.loaded.wait()
             try:
                 await agent.image_access.recover(await agent.runtime.list_images())
-            except (RuntimeFailure, OSError) as error:
+            except (CriError, OSError) as error:
                 log.warning("cannot find out which images were pulled while the kubelet was away: %s", error)
             await agent.follow_pods()
 
@@ -172,7 +174,7 @@ class KubeletService:
             self._events.run,
             self._keeper.run,
             self._keeper.follow_node,
-            self._keeper.keep_network,
+            self._keeper.reconcile_network,
             once_registered(lambda: lease.run(lambda: agent.state.uid)),
             agent.services.run,
             once_registered(follow_pods),
@@ -186,7 +188,7 @@ class KubeletService:
             agent.device_drivers.run,
             agent.devices.plugins.run,
             agent.pod_resources.run,
-            Expander(self._client, agent.csi, self._events, clock, agent.volumes.local, agent.volumes.news).run,
+            VolumeExpander(self._client, agent.csi, self._events, clock, agent.volumes.local, agent.volumes.news).run,
             once_registered(agent.drivers.run),
             self._guard.run,
             self._guard.watch_storage,
@@ -198,7 +200,7 @@ class KubeletService:
             follow_clock,
         ]
         if settings.shutdown_periods:
-            works.append(NodeShutdown(agent).run)
+            works.append(ShutdownManager(agent).run)
         if settings.bootstrap_kubeconfig is not None and settings.rotate_certificates:
             works.append(lambda: rotate_client(settings, self._client, clock, rng, renewed))
         return works

@@ -7,19 +7,19 @@ from typing import Any
 
 from apimachinery.quantity import Quantity
 from component_base.flags import Flag, FlagSet, Values
-from component_base.handshakes import USUAL, Handshakes
+from component_base.tls_options import DEFAULT_TLS_OPTIONS, TlsOptions
 from kinds.podspec.resources import add, amounts
 from kubelet import kernel_defaults, shutdown_order
 from kubelet.backoff import INITIAL, MAXIMUM
-from kubelet.containers.amounts import whole
+from kubelet.containers.quantities import whole
 from kubelet.containers.sysctls import allowed_sysctls
-from kubelet.devices import cpus as cpu_manager
+from kubelet.devices import cpu_manager
 from kubelet.devices import topology as numa
-from kubelet.images import providers
-from kubelet.images.records import NEVER_PRELOADED, POLICIES, Verification
+from kubelet.eviction_thresholds import EvictionSettings, parse_hard, thresholds
+from kubelet.images import credential_providers as providers
+from kubelet.images.pull_records import NEVER_PRELOADED, POLICIES, VerificationPolicy
 from kubelet.machine import process_count
-from kubelet.thresholds import Evictions, parse_hard, thresholds
-from serving import config_file, upstreams_flags
+from serving import component_flags, config_file
 
 EVICTION_HARD = (
     "memory.available<100Mi,nodefs.available<10%,nodefs.inodesFree<5%,imagefs.available<15%,imagefs.inodesFree<5%"
@@ -66,7 +66,7 @@ class KubeletSettings:
     read_only_port: int = flag(0, "must be 0: there is no unauthenticated read-only API", 0, 0)
     tls_cert_file: Path | None = flag(None, "the HTTPS API's certificate (default: self-signed in --cert-dir)")
     tls_private_key_file: Path | None = flag(None, "the key to --tls-cert-file")
-    handshakes: Handshakes = USUAL
+    handshakes: TlsOptions = DEFAULT_TLS_OPTIONS
     client_ca_file: Path | None = flag(None, "authority of the client certificates to accept")
     anonymous_auth: bool = flag(False, "let requests without credentials reach authorization as system:anonymous")
     authentication_token_webhook: bool = flag(True, "ask the apiserver about bearer tokens")
@@ -91,7 +91,7 @@ class KubeletSettings:
     memory_swap_behavior: str = "NoSwap"
     cgroups_per_qos: bool = flag(True, "give each pod a cgroup below that of its QoS class")
     parallel_pulls: int = 1
-    image_verification: Verification = field(default_factory=Verification)
+    image_verification: VerificationPolicy = field(default_factory=VerificationPolicy)
     credential_providers: Mapping[Path, providers.Provider] = field(default_factory=dict)
 
     max_pods: int = flag(110, "pods this node takes", 0)
@@ -111,9 +111,9 @@ class KubeletSettings:
     minimum_image_ttl_duration: float = flag(120.0, "age an unused image must have to be removed")
     image_maximum_gc_age: float = flag(0.0, "for how long an image may be unused before it is removed, 0 for ever")
     reserved: Mapping[str, str] = field(default_factory=dict)
-    evictions: Evictions = field(default_factory=Evictions)
-    topology: numa.Topology = field(default_factory=numa.Topology)
-    cpus: cpu_manager.Cpus = field(default_factory=lambda: cpu_manager.Cpus({}))
+    evictions: EvictionSettings = field(default_factory=EvictionSettings)
+    topology: numa.TopologyManager = field(default_factory=numa.TopologyManager)
+    cpus: cpu_manager.CpuTopology = field(default_factory=lambda: cpu_manager.CpuTopology({}))
     shutdown_periods: shutdown_order.Periods = ()
 
 
@@ -137,7 +137,7 @@ def flags() -> FlagSet:
     known.boolean("register-schedulable", True, "register the node as schedulable")
     known.choice("authorization-mode", "Webhook", ("Webhook",), "who decides about requests: the apiserver")
     # Hosts may have swap, both versions of cgroups work, and the kubelet manages them itself.
-    upstreams_flags.declare(known, "fail-swap-on fail-cgroupv1", "cgroup-driver")
+    component_flags.declare(known, "fail-swap-on fail-cgroupv1", "cgroup-driver")
     config_file.declare(known, CONFIGURATION)
     known.string("root-dir", "/var/lib/kubelet", "the kubelet's own files: volumes, plugins, pods")
     which = "whether containers may use the host's swap, in proportion to the memory that they request"
@@ -156,9 +156,9 @@ def flags() -> FlagSet:
     known.choice("topology-manager-policy", "none", numa.POLICIES, about)
     known.choice("cpu-manager-policy", "none", ("none", "static"), "whether containers can have CPUs for themselves")
     about = "those for the system, instead of cpu in --system-reserved"
-    known.add(Flag("reserved-cpus", (), about, "0-1,8", cpu_manager.numbers))
+    known.add(Flag("reserved-cpus", (), about, "0-1,8", cpu_manager.parse_cpuset))
     known.choice("topology-manager-scope", "container", ("container", "pod"), "whose devices must be near to the same")
-    known.mapping("topology-manager-policy-options", {}, f"{numa.CLOSEST}=true, {numa.MOST}=N")
+    known.mapping("topology-manager-policy-options", {}, f"{numa.CLOSEST}=true, {numa.MAX_NODES_OPTION}=N")
     _limits(known)
     about = "how long a shutdown of the machine waits for its pods, 0s for not at all"
     known.duration("shutdown-grace-period", 0.0, about)
@@ -213,10 +213,10 @@ def from_flags(values: Values, hostname: str) -> KubeletSettings:
         taints=parse_taints(values["register-with-taints"]),
         unschedulable=not values["register-schedulable"],
         root=Path(values["root-dir"]),
-        handshakes=upstreams_flags.handshakes(values),
+        handshakes=component_flags.handshakes(values),
         pod_pids_limit=values["pod-max-pids"] if values["pod-max-pids"] > 0 else None,
         restart_delays=(1.0, 60.0) if gates.get("ReduceDefaultCrashLoopBackOffDecay") else (INITIAL, MAXIMUM),
-        image_verification=Verification(
+        image_verification=VerificationPolicy(
             values["image-pull-credentials-verification-policy"],
             tuple(values["preloaded-images-verification-allowlist"]),
         ),
@@ -225,7 +225,7 @@ def from_flags(values: Values, hostname: str) -> KubeletSettings:
         ),
         parallel_pulls=1 if values["serialize-image-pulls"] else 4,
         reserved=reserved,
-        evictions=Evictions(
+        evictions=EvictionSettings(
             hard=hard,
             thresholds=thresholds(hard, soft, graces, values["eviction-minimum-reclaim"]),
             max_grace=values["eviction-max-pod-grace-period"],

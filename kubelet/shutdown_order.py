@@ -30,7 +30,7 @@ def from_flags(whole: float, critical: float, by_priority: Mapping[str, str]) ->
         raise ValueError(f"{_FLAG}-by-pod-priority: must have whole numbers, PRIORITY=SECONDS") from None
 
 
-def turns(periods: Periods, pods: Iterable[Pod]) -> list[tuple[int, list[Pod]]]:
+def group_by_priority(periods: Periods, pods: Iterable[Pod]) -> list[tuple[int, list[Pod]]]:
     """Returns (grace seconds, pods) groups in shutdown order. Pods below the lowest priority join the first group."""
     found: list[tuple[int, list[Pod]]] = [(seconds, []) for _, seconds in periods]
     least = [priority for priority, _ in periods]

@@ -18,13 +18,13 @@ from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.rest import RestClient
 from kubelet.containers.config import recover_pod
 from kubelet.containers.resources import SYSTEM_CRITICAL_PRIORITY
-from kubelet.cri.client import CriClient, RuntimeFailure
-from kubelet.cri.observe import observe_pod
+from kubelet.cri.client import CriClient, CriError
+from kubelet.cri.runtime_status import observe_pod
 from kubelet.events import WARNING
-from kubelet.observed import State
 from kubelet.pod import Pod, from_object
+from kubelet.runtime_state import State
 from kubelet.sync.plan import should_restart
-from kubelet.sync.stop import Stopper, grace_period
+from kubelet.sync.stop import PodStopper, grace_period
 
 API_TIMEOUT_SECONDS = 3.0
 PROGRESS_SECONDS = 10.0
@@ -37,7 +37,7 @@ async def run(
     runtime = CriClient(Http2Channel(endpoint, max_message_bytes=RUNTIME_MESSAGE_BYTES))
     try:
         return await NodeStopper(runtime, max_grace, clock, say).stop(await _pods_in_api(kubeconfig, node))
-    except RuntimeFailure as failure:
+    except CriError as failure:
         say(f"the container runtime does not list its pods: {failure}")
         return False
     finally:
@@ -56,7 +56,7 @@ async def _pods_in_api(kubeconfig: Path, node: str) -> list[Pod]:
 class NodeStopper:
     def __init__(self, runtime: CriClient, max_grace: int | None, clock: Clock, say: Callable[[str], None]) -> None:
         self._runtime, self._max_grace, self._clock, self._say = runtime, max_grace, clock, say
-        self._stopper = Stopper(runtime, self, clock)
+        self._stopper = PodStopper(runtime, self, clock)
         #: The pods being stopped: a description by UID.
         self._pending: dict[str, str] = {}
         self._all_stopped = True
@@ -67,7 +67,7 @@ class NodeStopper:
             self._say(f"pod {reference['namespace']}/{reference['name']}: {reason}: {message}")
 
     async def stop(self, known: list[Pod]) -> bool:
-        """Stops regular pods, then critical ones, such as storage drivers. Raises `RuntimeFailure` if listing fails."""
+        """Stops regular pods, then critical ones, such as storage drivers. Raises `CriError` if listing fails."""
         found = [recover_pod(sandbox.labels, {}) for sandbox in await self._runtime.list_sandboxes()]
         found += [recover_pod(item.labels, item.annotations) for item in await self._runtime.list_containers()]
         pods = {pod.uid: pod for pod in found if pod.uid}
@@ -94,7 +94,7 @@ class NodeStopper:
             seen = await observe_pod(self._runtime, pod.uid)
             await self._stopper.stop_pod(pod, seen, grace)
             await self._discard_false_successes(pod, {container.id for container in seen.running})
-        except RuntimeFailure as failure:
+        except CriError as failure:
             self._say(f"pod {name} could not be stopped: {failure}")
             self._all_stopped = False
         finally:

@@ -17,7 +17,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from component_base.processes import birth, children
+from component_base.processes import children, start_ticks
 from kube_proxy.entry import http_proxy_pid
 from skiff.cluster.config.settings import Layout
 from skiff.cluster.phases.containers import shims_of
@@ -100,7 +100,7 @@ class Host:
             pid = subprocess.Popen(
                 self.command(*words), stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
             ).pid
-        (self.folder / f"{program}.pid").write_text(f"{pid} {birth(pid)}")
+        (self.folder / f"{program}.pid").write_text(f"{pid} {start_ticks(pid)}")
 
     def end(self, program: str, how: signal.Signals = signal.SIGTERM) -> None:
         """Ends what `start` has started, and waits for it."""
@@ -109,7 +109,7 @@ class Host:
         except (FileNotFoundError, ValueError):
             return
         end = time.monotonic() + PATIENCE_SECONDS
-        while birth(int(pid)) == began:
+        while start_ticks(int(pid)) == began:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(int(pid), how if time.monotonic() < end else signal.SIGKILL)
             time.sleep(0.1)

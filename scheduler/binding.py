@@ -5,14 +5,14 @@ from collections.abc import Mapping, Sequence
 from msgspec import convert, to_builtins
 
 from apimachinery import Obj, timestamps
-from kubeclient.agreements.devices import EXTENDED, FINALIZER, Consumer, ResourceClaim
-from kubeclient.agreements.volumes import BOUND_BY_CONTROLLER, SELECTED_NODE
+from kubeclient.contracts.devices import EXTENDED, FINALIZER, Consumer, ResourceClaim
+from kubeclient.contracts.volumes import BOUND_BY_CONTROLLER, SELECTED_NODE
 from kubeclient.event_series import SeriesRecorder
 from kubeclient.events import reference_to
 from kubeclient.rest import MERGE, STRATEGIC, RestClient
 from kubeclient.views import disruption
 from scheduler.devices.state import Reservation
-from scheduler.storage import Binding
+from scheduler.storage import ClaimBinding
 from scheduler.views import Pod
 
 #: What upstream's scheduler was doing, by the reason of its event.
@@ -24,7 +24,7 @@ ACTIONS = {
 }
 
 
-class Cluster:
+class SchedulerClient:
     """The scheduler's API calls. They raise StatusError, or httpx.HTTPError if the apiserver is unreachable."""
 
     def __init__(self, client: RestClient, recorders: Mapping[str, SeriesRecorder]) -> None:
@@ -44,18 +44,18 @@ class Cluster:
         body = {"apiVersion": "v1", "kind": "Binding", "metadata": meta, "target": {"kind": "Node", "name": node}}
         await self._client.create(f"{pod.path}/binding", body)
 
-    async def bind_volumes(self, bindings: Sequence[Binding], node: str) -> Sequence[Binding]:
+    async def bind_volumes(self, bindings: Sequence[ClaimBinding], node: str) -> Sequence[ClaimBinding]:
         """Pre-binds PVs, or sets the selected node on PVCs, before `bind`. Returns the written bindings.
 
         StatusError 409 means a conflict: schedule the pod again.
         """
-        written: list[Binding] = []
+        written: list[ClaimBinding] = []
         for binding in bindings:
             claim, volume = binding.claim.metadata, binding.volume
             if volume is None:
                 body: Obj = {"metadata": {"uid": claim.uid, "annotations": {SELECTED_NODE: node}}}
                 response = await self._client.patch(binding.claim.path, body, MERGE)
-                written.append(Binding(binding.claim, None, int(response["metadata"]["resourceVersion"])))
+                written.append(ClaimBinding(binding.claim, None, int(response["metadata"]["resourceVersion"])))
                 continue
             written.append(binding)
             if volume.spec.claimRef is not None and volume.spec.claimRef.uid == claim.uid:

@@ -10,9 +10,9 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 from scheduler.arrays import Ints
-from scheduler.columns import NodeTable
+from scheduler.node_table import NodeTable
+from scheduler.pod_counts import PodCounts, PodQuery
 from scheduler.pod_info import PodInfo
-from scheduler.tallies import Question, Tallies
 from scheduler.views import Node
 
 
@@ -36,14 +36,14 @@ class Cache:
     nominated: dict[str, Nomination] = field(default_factory=dict)  # by the uid of a pod that has no node yet
     users: Counter[str] = field(default_factory=Counter)  # claim key -> how many placed pods use it
     claims_on: Counter[str] = field(default_factory=Counter)  # node name -> how many claims its pods name
-    tallies: Tallies = field(init=False)
+    tallies: PodCounts = field(init=False)
     _labelled: dict[tuple[str, str], set[str]] = field(default_factory=dict)  # label -> uids of placed pods
     _expected: list[Nomination] = field(default_factory=list)  # those that `nominated_counted` counts now
 
     def __post_init__(self) -> None:
-        self.tallies = Tallies(self.table, self._candidates)
+        self.tallies = PodCounts(self.table, self._candidates)
 
-    def _candidates(self, question: Question) -> Iterator[tuple[str, PodInfo]]:
+    def _candidates(self, question: PodQuery) -> Iterator[tuple[str, PodInfo]]:
         """Returns only the pods with the query's rarest label, since each new ReplicaSet brings a new query."""
         fewest = min([self.placed, *(self._labelled.get(label, ()) for label in question.labels.items())], key=len)
         return map(self.placed.__getitem__, fewest)
@@ -100,7 +100,7 @@ class Cache:
             while self._expected:
                 self.remove_pod(self._expected.pop().pod.uid)
 
-    def counts(self, question: Question) -> list[Ints]:
+    def counts(self, question: PodQuery) -> list[Ints]:
         """Returns per-node counts of matching pods.
 
         If nominated pods match, a second array excludes them, since they may never be bound.
@@ -120,7 +120,7 @@ class Cache:
         def amount(pod: PodInfo) -> int:
             return pod.priority < priority and (resource == "pods" or pod.requests.get(resource, 0))
 
-        return self.tallies.ask(Question(("below", priority, resource), {}, amount))
+        return self.tallies.ask(PodQuery(("below", priority, resource), {}, amount))
 
     def forget(self, uid: str) -> None:
         """Removes an assumed pod; does nothing if the watch has confirmed it meanwhile."""

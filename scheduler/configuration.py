@@ -8,11 +8,11 @@ from collections.abc import Sequence
 from apimachinery import Obj
 from kubeclient.kubeconfig import KubeConfigError
 from scheduler.extenders import Extender
-from scheduler.framework.profile import SCORES, Choice, Choices
-from serving.config_file import judged
+from scheduler.framework.profile import SCORES, ProfileConfig, ProfileConfigs
+from serving.config_file import validate_config
 
 
-def read(config: Obj, known: Obj) -> tuple[Choices, tuple[float, float], Sequence[Extender]]:
+def read(config: Obj, known: Obj) -> tuple[ProfileConfigs, tuple[float, float], Sequence[Extender]]:
     """Returns the profiles, the (initial, maximum) backoff in seconds, and the extenders. Raises ValueError."""
     try:
         extenders = [Extender(one) for one in sorted(config["extenders"], key=lambda one: one["ignorable"])]
@@ -20,9 +20,9 @@ def read(config: Obj, known: Obj) -> tuple[Choices, tuple[float, float], Sequenc
         raise ValueError(f"extenders: {error}") from error
     managed = [one for extender in config["extenders"] for one in extender["managedResources"]]
     theirs = {"ignoredResources": names} if (names := [x["name"] for x in managed if x["ignoredByScheduler"]]) else {}
-    chosen: dict[str, Choice] = {}
+    chosen: dict[str, ProfileConfig] = {}
     if not config["profiles"]:
-        chosen["default-scheduler"] = Choice(arguments={"NodeResourcesFit": theirs})
+        chosen["default-scheduler"] = ProfileConfig(arguments={"NodeResourcesFit": theirs})
     for number, profile in enumerate(profiles := config["profiles"]):
         place, given = f"profiles[{number}]", {one["name"]: one["args"] for one in profile["pluginConfig"]}
         name = profile["schedulerName"] or ("default-scheduler" if len(profiles) == 1 else "")
@@ -30,14 +30,14 @@ def read(config: Obj, known: Obj) -> tuple[Choices, tuple[float, float], Sequenc
             raise ValueError(f"{place}.schedulerName: Required value")
         args = {}
         for plugin, schema in known["arguments"].items():  # upstream ignores what is for others
-            args[plugin] = judged(given.get(plugin, {}), schema, f"{place}.pluginConfig: {plugin}: ")
+            args[plugin] = validate_config(given.get(plugin, {}), schema, f"{place}.pluginConfig: {plugin}: ")
         args["NodeResourcesFit"] |= theirs
         enabled = {point: _enabled(profile["plugins"], point, known, place) for point in profile["plugins"]}
         for point, needed in (("queueSort", "PrioritySort"), ("bind", "DefaultBinder")):
             if not enabled[point]:
                 raise ValueError(f"{place}.plugins.{point}: {needed} must be enabled")
         preempts = "DefaultPreemption" in enabled["postFilter"]
-        chosen[name] = Choice(list(enabled["filter"]), enabled["score"], args, preempts)
+        chosen[name] = ProfileConfig(list(enabled["filter"]), enabled["score"], args, preempts)
     return chosen, (config["podInitialBackoffSeconds"], config["podMaxBackoffSeconds"]), extenders
 
 

@@ -7,7 +7,7 @@ count.
 from msgspec import Struct, convert
 
 from apimachinery import Obj
-from kubeclient.informer import Informers
+from kubeclient.informer import InformerFactory
 from kubeclient.views import BriefMeta, LabelSelector
 from scheduler.pod_info import PodInfo
 
@@ -22,16 +22,18 @@ class Spec(Struct, frozen=True):
     selector: Obj = {}
 
 
-class Selecting(Struct, frozen=True):
+class SelectorOwner(Struct, frozen=True):
     metadata: Meta
     spec: Spec = Spec()
 
 
 class DefaultSelectors:
-    def __init__(self, informers: Informers) -> None:
-        self._services = informers.of("/api/v1/services", Selecting)
-        self._replication = informers.of("/api/v1/replicationcontrollers", Selecting)
-        self._sets = [informers.of(f"/apis/apps/v1/{plural}", Selecting) for plural in ("replicasets", "statefulsets")]
+    def __init__(self, informers: InformerFactory) -> None:
+        self._services = informers.of("/api/v1/services", SelectorOwner)
+        self._replication = informers.of("/api/v1/replicationcontrollers", SelectorOwner)
+        self._sets = [
+            informers.of(f"/apis/apps/v1/{plural}", SelectorOwner) for plural in ("replicasets", "statefulsets")
+        ]
         for informer in (self._replication, *self._sets):
             informer.add_index("uid", lambda one: [one.metadata.uid])
 

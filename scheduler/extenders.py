@@ -22,9 +22,9 @@ from kubeclient.failures import failures
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 from scheduler.arrays import Mask, Scores, np
-from scheduler.binding import Cluster
+from scheduler.binding import SchedulerClient
 from scheduler.cache import Cache
-from scheduler.columns import NodeTable
+from scheduler.node_table import NodeTable
 from scheduler.plugins import MAX_SCORE, FilterResult
 from scheduler.pod_info import PodInfo
 from scheduler.preemption import Preemption
@@ -33,7 +33,7 @@ from scheduler.views import Pod
 log = logging.getLogger(__name__)
 T = TypeVar("T")
 #: The best score that an extender gives.
-BEST = 10
+MAX_EXTENDER_SCORE = 10
 #: In addition to the nodes of the request, which a filter returns, possibly indented.
 MAX_RESPONSE_BYTES = 16 << 20
 
@@ -42,7 +42,7 @@ class ExtenderError(ValueError):
     """An extender call failed; the pod is retried later."""
 
 
-class Opinion:
+class ExtenderResult:
     """The extenders' results as a plugin: a reason (possibly "") for each rejected node, and scores."""
 
     name = "Extender"
@@ -108,7 +108,7 @@ class Extender:
         raise ExtenderError(f"failed {action} with extender at URL {url}, code {code}")
 
     @contextmanager
-    def if_needed(self) -> Iterator[None]:
+    def suppress_if_ignorable(self) -> Iterator[None]:
         """Logs and suppresses ExtenderError if the extender is `ignorable`."""
         try:
             yield
@@ -121,13 +121,15 @@ class Extender:
 class Extenders:
     """All configured extenders, called in order."""
 
-    def __init__(self, cluster: Cluster, every: Sequence[Extender]) -> None:
+    def __init__(self, cluster: SchedulerClient, every: Sequence[Extender]) -> None:
         self._cluster, self._every = cluster, every
 
     def concern(self, pod: PodInfo) -> bool:
         return any(one.is_for(pod.pod, verb) for one in self._every for verb in ("filterVerb", "prioritizeVerb"))
 
-    async def judge(self, pod: PodInfo, table: NodeTable, nodes: Sequence[str]) -> tuple[Opinion, Opinion]:
+    async def judge(
+        self, pod: PodInfo, table: NodeTable, nodes: Sequence[str]
+    ) -> tuple[ExtenderResult, ExtenderResult]:
         """Calls the filter and prioritize verbs. Returns the full result, and the part that preemption
         cannot change.
         """
@@ -156,12 +158,12 @@ class Extenders:
 
         for one in self._every:
             if kept and one.is_for(pod.pod, "filterVerb"):
-                with one.if_needed():
+                with one.suppress_if_ignorable():
                     kept = await ask(one, "filterVerb", passing)
         scores = dict.fromkeys(kept, 0.0)
         for one in self._every if len(kept) > 1 else ():
             if one.is_for(pod.pod, "prioritizeVerb"):
-                factor = one.said["weight"] * MAX_SCORE / BEST
+                factor = one.said["weight"] * MAX_SCORE / MAX_EXTENDER_SCORE
                 try:
                     given = await ask(
                         one, "prioritizeVerb", lambda answer: {x["host"]: int(x["score"]) for x in answer}
@@ -171,7 +173,7 @@ class Extenders:
                     log.info("an extender gives no scores: %s", error)
         rejected = {node: unresolvable.get(node, failed.get(node, "")) for node in table.rows if node not in scores}
         for_ever = {node: "" for node in rejected.keys() & nodes if node in unresolvable or node not in failed}
-        return Opinion(rejected, scores), Opinion(for_ever, {})
+        return ExtenderResult(rejected, scores), ExtenderResult(for_ever, {})
 
     async def displace(self, pod: PodInfo, candidates: Sequence[Preemption], cache: Cache) -> Sequence[Preemption]:
         """Calls the preempt verb and returns the candidate nodes and victims that the extenders accept."""
@@ -189,7 +191,7 @@ class Extenders:
                         raise ExtenderError(f'expected at least one victim pod on node "{node}"')
                 return left
 
-            with extender.if_needed():
+            with extender.suppress_if_ignorable():
                 body: Obj = {"Pod": await self._cluster.read(pod.pod.path)}
                 body |= {"NodeNameToVictims": None, "NodeNameToMetaVictims": None}
                 victims = body["NodeNameToMetaVictims" if is_brief else "NodeNameToVictims"] = {}
@@ -208,7 +210,7 @@ class Extenders:
         body = {"PodName": meta.name, "PodNamespace": meta.namespace, "PodUID": meta.uid, "Node": node}
         for one in self._every:
             if one.is_for(pod, "bindVerb"):
-                with one.if_needed():
+                with one.suppress_if_ignorable():
                     return await one.ask("bindVerb", body, lambda answer: True)
         return False
 

@@ -36,7 +36,7 @@ class PodInfo:
 
     @cached_property
     def weighed(self) -> dict[str, int]:
-        return requests.of_pod(self.pod, requests.UNNAMED)
+        return requests.of_pod(self.pod, requests.DEFAULT_REQUESTS)
 
     @cached_property
     def shape(self) -> bytes | None:

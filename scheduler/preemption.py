@@ -14,10 +14,10 @@ from math import inf
 from apimachinery import timestamps
 from scheduler.arrays import Mask, np
 from scheduler.cache import Cache
-from scheduler.columns import NodeTable
 from scheduler.framework.cycle import feasible
-from scheduler.framework.profile import OF_NODES, Profile
-from scheduler.plugins.pods_near import NOT_MATCHED
+from scheduler.framework.profile import NODE_ONLY_PLUGINS, Profile
+from scheduler.node_table import NodeTable
+from scheduler.plugins.inter_pod_affinity import NOT_MATCHED
 from scheduler.plugins.topology_spread import UNLABELLED
 from scheduler.pod_info import PodInfo
 from scheduler.views import Budget
@@ -38,7 +38,7 @@ class Preemption:
     protected: int = 0
 
 
-def hindrance(pod: PodInfo, cache: Cache, profile: Profile) -> str:
+def ineligibility_reason(pod: PodInfo, cache: Cache, profile: Profile) -> str:
     """Returns why the pod may not preempt, or "": its preemptionPolicy, or victims terminating on its
     nominated node.
     """
@@ -59,14 +59,14 @@ def hindrance(pod: PodInfo, cache: Cache, profile: Profile) -> str:
     return ""
 
 
-def lacks_room(pod: PodInfo, cache: Cache, profile: Profile) -> bool:
+def lacks_resources(pod: PodInfo, cache: Cache, profile: Profile) -> bool:
     """Returns whether every eligible node lacks resources for the pod, even after all possible preemption."""
     if profile.fit is None:
         return False
     preempts = profile.preempts and pod.pod.spec.preemptionPolicy != "Never"
     table, freed = cache.table, partial(cache.used_below, pod.priority) if preempts else None
     roomy = profile.fit.filter(pod, table, freed).passing(table)
-    choosing = (one for one in profile.filters if one.name in OF_NODES)
+    choosing = (one for one in profile.filters if one.name in NODE_ONLY_PLUGINS)
     return not roomy.any() or not (roomy & feasible(pod, table, choosing)).any()
 
 
@@ -95,7 +95,7 @@ def find(pod: PodInfo, cache: Cache, profile: Profile, budgets: Budgets) -> tupl
     reasons["No preemption victims found for incoming pod"] = int(np.count_nonzero(helped & ~tried))
     for node in [node for node, row in cache.table.rows.items() if tried[row]]:
         lower = [other for other in cache.on_node[node].values() if other.priority < pod.priority]
-        chosen = _on_node(node, pod, lower, cache, profile, budgets)
+        chosen = _select_victims(node, pod, lower, cache, profile, budgets)
         if not isinstance(chosen, Preemption):
             reasons.update(chosen)
             continue
@@ -117,7 +117,7 @@ def _may_help(pod: PodInfo, table: NodeTable, profile: Profile) -> Mask:
     return mask if profile.fit is None else mask & profile.fit.large_enough(pod, table)
 
 
-def _on_node(
+def _select_victims(
     node: str, pod: PodInfo, lower: list[PodInfo], cache: Cache, profile: Profile, budgets: Budgets
 ) -> Preemption | Sequence[str]:
     """Why the pod would not fit without all of `lower`, or which of them have to go."""
@@ -125,14 +125,14 @@ def _on_node(
     for other in lower:
         cache.remove_pod(other.uid)
     try:
-        if reasons := _refusal(node, pod, cache, profile):
+        if reasons := _rejection_reasons(node, pod, cache, profile):
             return reasons
         lower.sort(key=_importance)
         protected = _protected(lower, budgets)
         victims = []
         for other in sorted(lower, key=lambda other: other.uid not in protected):
             cache.assume(other, node)
-            if _refusal(node, pod, cache, profile):
+            if _rejection_reasons(node, pod, cache, profile):
                 cache.remove_pod(other.uid)
                 victims.append(other)
         return Preemption(node, victims, sum(victim.uid in protected for victim in victims)) if victims else ()
@@ -157,7 +157,7 @@ def _protected(pods: Sequence[PodInfo], budgets: Budgets) -> set[str]:
     return found
 
 
-def _refusal(node: str, pod: PodInfo, cache: Cache, profile: Profile) -> Sequence[str]:
+def _rejection_reasons(node: str, pod: PodInfo, cache: Cache, profile: Profile) -> Sequence[str]:
     """The reasons of the first filter that excludes the node."""
     alone = cache.table.only(node)  # all nodes would take long for each, and are needed for domains only
     row = cache.table.rows[node]

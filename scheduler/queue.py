@@ -25,7 +25,7 @@ from scheduler.pod_info import PodInfo
 UNSCHEDULABLE_SECONDS = 300.0
 
 
-class QueuePlace(Enum):
+class QueueState(Enum):
     ACTIVE = "active"
     BACKOFF = "backoff"
     UNSCHEDULABLE = "unschedulable"
@@ -34,14 +34,14 @@ class QueuePlace(Enum):
 
 
 @dataclass(slots=True)
-class Waiting:
+class QueuedPod:
     """A pod in the scheduling queue, with its attempts and backoff. Upstream: QueuedPodInfo."""
 
     pod: PodInfo
     arrived: float
     active_since: float | None = None  # when nothing held it back for the first time
     attempts: int = 0
-    place: QueuePlace | None = None
+    place: QueueState | None = None
     ready_at: float = 0.0
     explained_at: float = -inf  # when a full cycle last rejected it, if unchanged since
     blocked_by: frozenset[str] = frozenset()  # the plugins that rejected it
@@ -54,22 +54,22 @@ class Waiting:
 class SchedulingQueue:
     #: After a pod's first failure, and at most, in seconds.
     backoff: tuple[float, float] = 1.0, 10.0
-    waiting: dict[str, Waiting] = field(default_factory=dict)  # by uid
+    waiting: dict[str, QueuedPod] = field(default_factory=dict)  # by uid
     _active: list[tuple[int, float, int, str]] = field(default_factory=list)
     _timed: list[tuple[float, int, str]] = field(default_factory=list)  # backing off, or unschedulable for long
-    _held: dict[frozenset[str], dict[str, Waiting]] = field(default_factory=dict)  # unschedulable, by `blocked_by`
+    _held: dict[frozenset[str], dict[str, QueuedPod]] = field(default_factory=dict)  # unschedulable, by `blocked_by`
     _events: int = 0
-    _counts: dict[QueuePlace, int] = field(default_factory=lambda: dict.fromkeys(QueuePlace, 0))
+    _counts: dict[QueueState, int] = field(default_factory=lambda: dict.fromkeys(QueueState, 0))
     _tickets: "count[int]" = field(default_factory=lambda: count(1))
 
     def set_pod(self, pod: PodInfo, now: float) -> None:
         """Adds or updates an unscheduled pod. An unschedulable pod is retried if its spec or labels changed."""
-        known = self.waiting.setdefault(pod.uid, Waiting(pod, now))
+        known = self.waiting.setdefault(pod.uid, QueuedPod(pod, now))
         changed = known.pod.pod.spec != pod.pod.spec or known.pod.pod.metadata.labels != pod.pod.metadata.labels
         known.pod = pod
         if changed:
             known.explained_at, known.events_seen = -inf, None
-        if known.place in (None, QueuePlace.GATED) or (changed and known.place is QueuePlace.UNSCHEDULABLE):
+        if known.place in (None, QueueState.GATED) or (changed and known.place is QueueState.UNSCHEDULABLE):
             self._enter(known, now)
 
     def remove(self, uid: str) -> None:
@@ -77,7 +77,7 @@ class SchedulingQueue:
         if found is not None:
             self._put(found, None)
 
-    def pop(self, now: float) -> Waiting | None:
+    def pop(self, now: float) -> QueuedPod | None:
         """Returns the next pod to schedule, or None if no pod is ready."""
         while self._timed and self._timed[0][0] <= now:
             _, ticket, uid = heapq.heappop(self._timed)
@@ -85,8 +85,8 @@ class SchedulingQueue:
                 self._enter(self.waiting[uid], now)
         while self._active:
             _, _, ticket, uid = heapq.heappop(self._active)
-            if self._is_current(ticket, uid) and (found := self.waiting[uid]).place is QueuePlace.ACTIVE:
-                self._put(found, QueuePlace.IN_FLIGHT)
+            if self._is_current(ticket, uid) and (found := self.waiting[uid]).place is QueueState.ACTIVE:
+                self._put(found, QueueState.IN_FLIGHT)
                 found.attempts += 1
                 found.events_seen = self._events
                 return found
@@ -95,19 +95,19 @@ class SchedulingQueue:
     def failed(self, uid: str, blocked_by: frozenset[str], now: float, is_explained: bool = True) -> None:
         """Requeues a pod after a failed attempt. With empty `blocked_by` (binding failed), it only backs off."""
         queued = self.waiting.get(uid)
-        if queued is None or queued.place is not QueuePlace.IN_FLIGHT:
+        if queued is None or queued.place is not QueueState.IN_FLIGHT:
             return
         first, longest = self.backoff
         queued.ready_at = now + min(longest, first * 2.0 ** min(queued.attempts - 1, 30))  # more may overflow
         queued.blocked_by, queued.compared = blocked_by, 0
         queued.explained_at = now if is_explained else queued.explained_at
         if blocked_by and queued.events_seen == self._events:
-            self._put(queued, QueuePlace.UNSCHEDULABLE)
+            self._put(queued, QueueState.UNSCHEDULABLE)
             self._wake_at(queued, queued.explained_at + UNSCHEDULABLE_SECONDS)
         else:
             self._enter(queued, now)
 
-    def move(self, now: float, plugins: frozenset[str] | None = None, only: Callable[[Waiting], bool] = bool) -> None:
+    def move(self, now: float, plugins: frozenset[str] | None = None, only: Callable[[QueuedPod], bool] = bool) -> None:
         """Requeues the unschedulable pods that any of `plugins` rejected (None: all) after a cluster event.
 
         `only` is the queueing hint that selects the affected pods (KEP-4247).
@@ -126,34 +126,34 @@ class SchedulingQueue:
     def counts(self) -> dict[str, int]:
         return {place.value: number for place, number in self._counts.items()}
 
-    def _enter(self, queued: Waiting, now: float) -> None:
+    def _enter(self, queued: QueuedPod, now: float) -> None:
         if queued.pod.pod.spec.schedulingGates or queued.pod.awaits_claims:
-            self._put(queued, QueuePlace.GATED)
+            self._put(queued, QueueState.GATED)
         elif queued.ready_at <= now:
-            self._put(queued, QueuePlace.ACTIVE)
+            self._put(queued, QueueState.ACTIVE)
             queued.active_since = now if queued.active_since is None else queued.active_since
             queued.ticket = next(self._tickets)
             heapq.heappush(self._active, (-queued.pod.priority, queued.arrived, queued.ticket, queued.pod.uid))
         else:
-            self._put(queued, QueuePlace.BACKOFF)
+            self._put(queued, QueueState.BACKOFF)
             self._wake_at(queued, queued.ready_at)
 
-    def _put(self, queued: Waiting, place: QueuePlace | None) -> None:
+    def _put(self, queued: QueuedPod, place: QueueState | None) -> None:
         """Moves it to `place`; None removes it."""
         uid = queued.pod.uid
         if queued.place is not None:
             self._counts[queued.place] -= 1
-        if queued.place is QueuePlace.UNSCHEDULABLE:
+        if queued.place is QueueState.UNSCHEDULABLE:
             del self._held[queued.blocked_by][uid]
             if not self._held[queued.blocked_by]:
                 del self._held[queued.blocked_by]
         queued.place = place
         if place is not None:
             self._counts[place] += 1
-        if place is QueuePlace.UNSCHEDULABLE:
+        if place is QueueState.UNSCHEDULABLE:
             self._held.setdefault(queued.blocked_by, {})[uid] = queued
 
-    def _wake_at(self, found: Waiting, due: float) -> None:
+    def _wake_at(self, found: QueuedPod, due: float) -> None:
         found.ticket = next(self._tickets)
         heapq.heappush(self._timed, (due, found.ticket, found.pod.uid))
 
@@ -163,9 +163,15 @@ class SchedulingQueue:
 
 
 #: A new or relabelled pod. Extenders do not say what may change their mind.
-POD_CAME = frozenset({"PodTopologySpread", "InterPodAffinity", "Extender"})
+POD_ADDED = frozenset({"PodTopologySpread", "InterPodAffinity", "Extender"})
 #: A pod ends, shrinks or moves.
-POD_GONE = POD_CAME | {"NodeResourcesFit", "NodePorts", "VolumeRestrictions", "NodeVolumeLimits", "DefaultPreemption"}
+POD_REMOVED = POD_ADDED | {
+    "NodeResourcesFit",
+    "NodePorts",
+    "VolumeRestrictions",
+    "NodeVolumeLimits",
+    "DefaultPreemption",
+}
 #: For these, only pods with certain ports, labels or terms matter.
 SELECTIVE = frozenset({"NodePorts", "PodTopologySpread", "InterPodAffinity"})
 #: Another pod's claim or volume has changed, or an attachment.
@@ -174,4 +180,4 @@ STORAGE_CHANGED = OTHERS_STORAGE_CHANGED | {"VolumeBinding", "VolumeZone"}
 DEVICES_CHANGED = frozenset({"DynamicResources", "Extender"})
 DEVICE_CLASS_CHANGED = DEVICES_CHANGED | {"NodeResourcesFit"}
 #: The room, the volumes and the devices that the pod was to get are free again, which nobody else will tell.
-BINDING_FAILED = POD_GONE | STORAGE_CHANGED | DEVICES_CHANGED
+BINDING_FAILED = POD_REMOVED | STORAGE_CHANGED | DEVICES_CHANGED

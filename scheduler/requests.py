@@ -10,19 +10,19 @@ from types import MappingProxyType
 
 from apimachinery.quantity import Quantity
 from component_base.free_memory import empty_at_rest
-from kinds.podspec.resources import add, is_pod_level, larger, together
+from kinds.podspec.resources import add, aggregate_containers, is_pod_level, merge_max
 from scheduler.views import Container, Pod, Requests
 
-UNNAMED = {"cpu": 100, "memory": 200 * 1024 * 1024}
+DEFAULT_REQUESTS = {"cpu": 100, "memory": 200 * 1024 * 1024}
 #: Larger amounts count as this one: validation accepts more than 64 bits hold, in which a node's pods are added up.
-MOST = 1 << 52
+MAX_AMOUNT = 1 << 52
 
 
 @lru_cache(maxsize=4096)
 def count(resource: str, quantity: str) -> int:
     """Converts a quantity to an integer (millicores for CPU), rounding up so that no request is undercounted."""
     parsed = Quantity.parse(quantity)
-    return min(parsed.milli_value() if resource == "cpu" else parsed.value(), MOST)
+    return min(parsed.milli_value() if resource == "cpu" else parsed.value(), MAX_AMOUNT)
 
 
 empty_at_rest(count.cache_clear)
@@ -44,7 +44,7 @@ def of_pod(pod: Pod, unnamed: Mapping[str, int] = MappingProxyType({})) -> dict[
         return {**unnamed, **amounts}
 
     steps = [(needs(c), c.restartPolicy == "Always") for c in spec.initContainers]
-    total = together([needs(c) for c in spec.containers], steps)
+    total = aggregate_containers([needs(c) for c in spec.containers], steps)
     if spec.resources is not None:
         whole = counted(spec.resources.requests)
         if status.resources is not None:
@@ -52,7 +52,7 @@ def of_pod(pod: Pod, unnamed: Mapping[str, int] = MappingProxyType({})) -> dict[
         total.update((name, amount) for name, amount in whole.items() if is_pod_level(name))
     if spec.overhead:
         add(total, counted(spec.overhead))
-    return {name: min(amount, MOST) for name, amount in total.items()}
+    return {name: min(amount, MAX_AMOUNT) for name, amount in total.items()}
 
 
 def _while_resized(pod: Pod, wanted: dict[str, int], running: Requests, allocated: Requests) -> dict[str, int]:
@@ -60,5 +60,5 @@ def _while_resized(pod: Pod, wanted: dict[str, int], running: Requests, allocate
     pending = next((one.reason for one in pod.status.conditions if one.type == "PodResizePending"), "")
     total = {} if pending == "Infeasible" else wanted
     for part in (running, allocated):
-        larger(total, counted(part))
+        merge_max(total, counted(part))
     return total

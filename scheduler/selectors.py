@@ -7,7 +7,7 @@ from operator import and_, or_
 from kinds.podspec.node_matching import NodeSelector, NodeSelectorTerm, Requirement, holds, term_matches
 from kubeclient.views import LabelSelector
 from scheduler.arrays import Mask, np
-from scheduler.columns import ABSENT, NodeTable
+from scheduler.node_table import ABSENT, NodeTable
 
 
 def matches(selector: LabelSelector | None, labels: dict[str, str]) -> bool:

@@ -14,35 +14,37 @@ from msgspec.structs import replace
 from apimachinery.errors import StatusError
 from component_base import durations
 from component_base.clock import Clock
+from component_base.error_isolation import ErrorIsolator
+from component_base.metric_types import Counter, DurationHistogram, Gauge
 from component_base.rng import Rng
-from component_base.tallies import Counter, Durations, Gauge
 from component_base.tasks import first_of, spawn, wait_at_most
-from component_base.troubles import Troubles
-from kubeclient.agreements.devices import ResourceClaim
+from kubeclient.contracts.devices import ResourceClaim
 from kubeclient.failures import SuppressFailures, failures
-from kubeclient.informer import Informer, Informers
+from kubeclient.informer import Informer, InformerFactory
 from kubeclient.views import Namespace
-from scheduler import hints, preemption, queue
-from scheduler.binding import Cluster
+from scheduler import preemption, queue, queueing_hints
+from scheduler.background_writes import PodConditionWriter, PreemptionExecutor
+from scheduler.binding import SchedulerClient
 from scheduler.cache import Cache, Nomination
 from scheduler.default_selectors import DefaultSelectors
 from scheduler.devices.state import DeviceState, Reservation
 from scheduler.extenders import Extender, ExtenderError, Extenders
-from scheduler.framework.cycle import Alike, SchedulingDecision, decide, feasible
-from scheduler.framework.profile import OF_NODES, Choice, Choices, Profile
+from scheduler.framework.cycle import EquivalenceCache, SchedulingDecision, decide, feasible
+from scheduler.framework.profile import NODE_ONLY_PLUGINS, Profile, ProfileConfig, ProfileConfigs
 from scheduler.plugins.dynamic_resources import DynamicResources
 from scheduler.plugins.volume_binding import VolumeBinding
 from scheduler.pod_info import PodInfo
-from scheduler.queue import SchedulingQueue, Waiting
-from scheduler.reports import Evictions, Reports
-from scheduler.storage import Binding, Storage
+from scheduler.queue import QueuedPod, SchedulingQueue
+from scheduler.storage import ClaimBinding, StorageCache
 from scheduler.views import Budget, Node, Pod
 
 ATTEMPTS = Counter("scheduler_schedule_attempts_total", "Decisions, by result.", ("result", "profile"))
 PENDING = Gauge("scheduler_pending_pods", "Pods without a node, by what they wait for.", ("queue",))
-DECIDE_SECONDS = Durations("scheduler_scheduling_algorithm_duration_seconds", "Time for one decision.")
-E2E_SECONDS = Durations("scheduler_scheduling_attempt_duration_seconds", "Decision and binding.", ("result", "profile"))
-SLI_SECONDS = Durations(
+DECIDE_SECONDS = DurationHistogram("scheduler_scheduling_algorithm_duration_seconds", "Time for one decision.")
+E2E_SECONDS = DurationHistogram(
+    "scheduler_scheduling_attempt_duration_seconds", "Decision and binding.", ("result", "profile")
+)
+SLI_SECONDS = DurationHistogram(
     "scheduler_pod_scheduling_sli_duration_seconds",
     "From a pod's way into the queue to its binding, over all attempts.",
     ("attempts",),
@@ -57,9 +59,9 @@ FEW_PODS = 32
 MAX_WRITING = 32
 BATCH = 16
 #: With slow responses, this many bindings per second need more concurrency. Upstream's large clusters start 100.
-LEAST_RATE, MAX_WRITING_SLOWLY = 150, 128
+MIN_BINDING_RATE, MAX_WRITING_SLOWLY = 150, 128
 #: How long decisions may keep other tasks waiting.
-TURN_SECONDS = 0.005
+TIME_SLICE_SECONDS = 0.005
 
 
 class SchedulerService:
@@ -67,23 +69,25 @@ class SchedulerService:
 
     def __init__(
         self,
-        informers: Informers,
-        cluster: Cluster,
+        informers: InformerFactory,
+        cluster: SchedulerClient,
         clock: Clock,
         rng: Rng,
-        choices: Choices | None = None,
+        choices: ProfileConfigs | None = None,
         extenders: Sequence[Extender] = (),
     ) -> None:
         self.cache = Cache()
         self.queue = SchedulingQueue()
         self._cluster = cluster
         self._extenders = Extenders(cluster, extenders)
-        self._reports = Reports(cluster, clock)
-        self._evictions = Evictions(cluster, clock, self.cache.nominated, lambda: self._moved(queue.POD_GONE))
+        self._reports = PodConditionWriter(cluster, clock)
+        self._evictions = PreemptionExecutor(
+            cluster, clock, self.cache.nominated, lambda: self._moved(queue.POD_REMOVED)
+        )
         self._clock = clock
-        self._troubles = Troubles("scheduling")
+        self._troubles = ErrorIsolator("scheduling")
         self._rng = rng
-        self._storage = Storage(informers)
+        self._storage = StorageCache(informers)
         self._volumes = VolumeBinding(self._storage)
         self._device_state = DeviceState(informers)
         self._devices = DynamicResources(self._device_state)
@@ -91,9 +95,9 @@ class SchedulerService:
         plugins = self._volumes, self._storage, self._devices, selector_of
         self._profiles = {
             name: Profile(self.cache, self._labels_of, *plugins, choice)
-            for name, choice in (choices or {"default-scheduler": Choice()}).items()
+            for name, choice in (choices or {"default-scheduler": ProfileConfig()}).items()
         }
-        self._alike = {name: Alike(self.cache.table, profile) for name, profile in self._profiles.items()}
+        self._alike = {name: EquivalenceCache(self.cache.table, profile) for name, profile in self._profiles.items()}
         self._wake = asyncio.Event()
         self._nodes_changed_at = clock.monotonic()
         #: How many bindings are being written, and whether there is room for a new batch of them.
@@ -120,7 +124,7 @@ class SchedulerService:
         """Requeues pods when a namespace's labels change, since affinity terms can select by them."""
         if (old.metadata.labels if old else {}) != (new.metadata.labels if new else {}):
             self.cache.tallies.forget()
-            self._moved(queue.POD_CAME)
+            self._moved(queue.POD_ADDED)
 
     def on_storage(self, claim: str | None) -> None:
         if claim is not None:
@@ -132,7 +136,7 @@ class SchedulerService:
             assert old is not None
             self.cache.remove_node(old.metadata.name)
             self._nodes_changed_at = self._clock.monotonic()
-            self._moved(queue.POD_GONE)  # its pods no longer count
+            self._moved(queue.POD_REMOVED)  # its pods no longer count
             return
         # Heartbeats and statistics cannot help any pod.
         parts = [(one.metadata.labels, one.spec, replace(one.status, images=())) for one in (old, new) if one]
@@ -150,13 +154,13 @@ class SchedulerService:
             self._leaves_queue(old.metadata.uid)  # it may have been created again between two watch events
             if before := self.cache.placed.get(old.metadata.uid):
                 self.cache.remove_pod(old.metadata.uid)
-                self._moved_by(before[1], queue.POD_GONE)
+                self._moved_by(before[1], queue.POD_REMOVED)
             old = None
         if new is None:
             return
         kept = old.status.nominatedNodeName if old is not None and not old.spec.nodeName else ""
         if kept and kept != (new.spec.nodeName or new.status.nominatedNodeName):
-            self._moved(queue.POD_GONE)  # the room that was kept for it is free
+            self._moved(queue.POD_REMOVED)  # the room that was kept for it is free
         if new.spec.nodeName:
             self.queue.remove(new.metadata.uid)
             self._reports.drop(new.metadata.uid)
@@ -164,9 +168,9 @@ class SchedulerService:
             before, pod = self.cache.placed.get(new.metadata.uid), PodInfo(new)
             has_changed = self.cache.set_pod(pod)
             if has_changed and before:  # a resize, its end, new labels, or another node than was assumed
-                self._moved_by(before[1], queue.POD_GONE)
+                self._moved_by(before[1], queue.POD_REMOVED)
             if has_changed or old is None or not old.spec.nodeName:
-                self._moved_by(pod, queue.POD_CAME)
+                self._moved_by(pod, queue.POD_ADDED)
         elif new.spec.schedulerName in self._profiles:
             if new.is_terminal or new.metadata.deletionTimestamp is not None:
                 self._leaves_queue(new.metadata.uid)
@@ -193,15 +197,15 @@ class SchedulerService:
         self.queue.remove(uid)
         self._reports.drop(uid)
         if self.cache.nominated.pop(uid, None) is not None:
-            self._moved(queue.POD_GONE)
+            self._moved(queue.POD_REMOVED)
 
-    def _moved(self, plugins: frozenset[str] | None, only: Callable[[Waiting], bool] = bool) -> None:
+    def _moved(self, plugins: frozenset[str] | None, only: Callable[[QueuedPod], bool] = bool) -> None:
         self.queue.move(self._clock.monotonic(), plugins, only)
         self._wake.set()
 
     def _moved_by(self, pod: PodInfo, plugins: frozenset[str]) -> None:
         self._moved(plugins - queue.SELECTIVE)
-        self._moved(plugins & queue.SELECTIVE, lambda one: hints.concerns(pod, one, self._labels_of))
+        self._moved(plugins & queue.SELECTIVE, lambda one: queueing_hints.concerns(pod, one, self._labels_of))
 
     # -- Decisions
 
@@ -218,7 +222,7 @@ class SchedulerService:
 
     async def _decide_some(self) -> bool:
         """Decides pods until many are being written, or others have waited long. Returns whether more may be ready."""
-        until = self._clock.monotonic() + TURN_SECONDS
+        until = self._clock.monotonic() + TIME_SLICE_SECONDS
         while self._writing < round(self._window):
             now = self._clock.monotonic()
             if now > until:
@@ -236,7 +240,7 @@ class SchedulerService:
         if self._writing <= self._window - BATCH:
             self._room.set()
 
-    async def schedule(self, waiting: Waiting) -> None:
+    async def schedule(self, waiting: QueuedPod) -> None:
         """Runs the scheduling cycle for one pod and starts the resulting API writes."""
         try:
             await self._decide(waiting)
@@ -251,7 +255,7 @@ class SchedulerService:
             self._cluster.event(waiting.pod.pod, "Warning", "FailedScheduling", text)
             self._reports.put(waiting.pod.pod, text, "SchedulerError")
 
-    def _has_no_news(self, waiting: Waiting, now: float) -> bool:
+    def _has_current_diagnosis(self, waiting: QueuedPod, now: float) -> bool:
         """Returns whether the pod was recently reported to lack only resources, and holds no nomination or claim."""
         pod, diagnosed_at = waiting.pod, waiting.explained_at
         if len(self.queue.waiting) <= FEW_PODS or all(c.reason != "Unschedulable" for c in pod.pod.status.conditions):
@@ -259,13 +263,15 @@ class SchedulerService:
         is_recent = self._nodes_changed_at < diagnosed_at and now < diagnosed_at + queue.UNSCHEDULABLE_SECONDS
         is_nominated = pod.uid in self.cache.nominated or pod.pod.status.nominatedNodeName
         holds = is_nominated or self._device_state.made_for(pod.uid)
-        return is_recent and not holds and waiting.blocked_by - OF_NODES == {"NodeResourcesFit"}
+        return is_recent and not holds and waiting.blocked_by - NODE_ONLY_PLUGINS == {"NodeResourcesFit"}
 
-    async def _decide(self, waiting: Waiting) -> None:
+    async def _decide(self, waiting: QueuedPod) -> None:
         started, name = self._clock.monotonic(), waiting.pod.pod.spec.schedulerName
         profile, alike = self._profiles[name], self._alike.get(name)
         # One deleted pod wakes all that lack room. Only now is it known whether those before this one have left any.
-        if self._has_no_news(waiting, started) and preemption.lacks_room(waiting.pod, self.cache, profile):
+        if self._has_current_diagnosis(waiting, started) and preemption.lacks_resources(
+            waiting.pod, self.cache, profile
+        ):
             self.queue.failed(waiting.pod.uid, waiting.blocked_by, started, is_explained=False)
             return
         if self._extenders.concern(waiting.pod):
@@ -301,7 +307,7 @@ class SchedulerService:
         chosen, sentence = None, ""
         with self.cache.nominated_counted(pod):
             may_preempt = profile.preempts and len(self.cache.table)
-            if may_preempt and not (sentence := preemption.hindrance(pod, self.cache, profile)):
+            if may_preempt and not (sentence := preemption.ineligibility_reason(pod, self.cache, profile)):
                 found, sentence = preemption.find(pod, self.cache, profile, self._budgets.in_namespace)
         if found:
             try:
@@ -333,7 +339,7 @@ class SchedulerService:
         if chosen is None:
             # After a failed eviction, binding or write, only the pod itself may still name a node.
             is_nominated = pod.uid in self.cache.nominated or pod.pod.status.nominatedNodeName
-            if not is_nominated or preemption.hindrance(pod, self.cache, profile):
+            if not is_nominated or preemption.ineligibility_reason(pod, self.cache, profile):
                 return []
             self.cache.nominated.pop(pod.uid, None)
             return [pod.pod]
@@ -346,7 +352,12 @@ class SchedulerService:
     # -- Writes
 
     async def _bind(
-        self, waiting: Waiting, node: str, bindings: Sequence[Binding], devices: Sequence[Reservation], started: float
+        self,
+        waiting: QueuedPod,
+        node: str,
+        bindings: Sequence[ClaimBinding],
+        devices: Sequence[Reservation],
+        started: float,
     ) -> None:
         pod = waiting.pod
         step = 'running PreBind plugin "DynamicResources"'
@@ -365,7 +376,7 @@ class SchedulerService:
             sent = self._clock.monotonic()
             if not await self._extenders.bind(pod.pod, node):
                 await self._cluster.bind(pod.pod, node)
-            needed = min(max(MAX_WRITING, LEAST_RATE * (self._clock.monotonic() - sent)), MAX_WRITING_SLOWLY)
+            needed = min(max(MAX_WRITING, MIN_BINDING_RATE * (self._clock.monotonic() - sent)), MAX_WRITING_SLOWLY)
             self._window += (needed - self._window) / self._window
         except Exception as error:  # noqa: BLE001 - the room of a pod whose binding fails must be free again
             if not isinstance(error, failures(ValueError)):
@@ -428,7 +439,7 @@ class SchedulerService:
                     await self._release(present)  # other devices may be better
             raise
 
-    async def _until_bound(self, pod: PodInfo, bindings: Sequence[Binding], node: str) -> None:
+    async def _until_bound(self, pod: PodInfo, bindings: Sequence[ClaimBinding], node: str) -> None:
         """Raises ValueError if the pod must be decided again."""
         args = self._profiles[pod.pod.spec.schedulerName].arguments["VolumeBinding"]
         try:

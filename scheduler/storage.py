@@ -5,29 +5,29 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from component_base.tasks import first_of
-from kubeclient.agreements import volumes
-from kubeclient.informer import Informers
+from kubeclient.contracts import volumes
+from kubeclient.informer import InformerFactory
 
 
 @dataclass(frozen=True, slots=True)
-class Binding:
+class ClaimBinding:
     """A write that must precede the pod's binding: pre-binds `volume`, or sets the selected node on the PVC."""
 
-    claim: volumes.Claim
-    volume: volumes.Volume | None
+    claim: volumes.PersistentVolumeClaim
+    volume: volumes.PersistentVolume | None
     #: The resourceVersion of the claim in which the node is set.
     told_at: int = 0
 
 
-class Storage:
+class StorageCache:
     """Informer caches of PVCs, PVs, StorageClasses, VolumeAttachments and CSI objects."""
 
-    def __init__(self, informers: Informers) -> None:
-        self.claims = informers.of(volumes.CLAIMS, volumes.Claim)
-        self.volumes = informers.of(volumes.VOLUMES, volumes.Volume)
+    def __init__(self, informers: InformerFactory) -> None:
+        self.claims = informers.of(volumes.CLAIMS, volumes.PersistentVolumeClaim)
+        self.volumes = informers.of(volumes.VOLUMES, volumes.PersistentVolume)
         self.classes = informers.of(volumes.CLASSES, volumes.StorageClass)
         self._csi_nodes = informers.of(volumes.CSI_NODES, volumes.CsiNode)
-        self._attachments = informers.of(volumes.ATTACHMENTS, volumes.Attachment)
+        self._attachments = informers.of(volumes.ATTACHMENTS, volumes.VolumeAttachment)
         self._csi_drivers = informers.of(volumes.CSI_DRIVERS, volumes.CsiDriver)
         self._capacities = informers.of(volumes.CAPACITIES, volumes.StorageCapacity)
         self._capacities.add_index("class", lambda one: [one.storageClassName])
@@ -43,7 +43,7 @@ class Storage:
         (KEP-4247).
         """
 
-        def on_volume(old: volumes.Volume | None, new: volumes.Volume | None) -> None:
+        def on_volume(old: volumes.PersistentVolume | None, new: volumes.PersistentVolume | None) -> None:
             for one in (old, new):
                 if one is not None and (one.spec.claimRef or one is new):
                     callback(one.spec.claimRef.key if one.spec.claimRef else "")
@@ -71,7 +71,7 @@ class Storage:
         """Returns the names of the PVs that are attached to the node, attaching or detaching."""
         return [one.spec.source.persistentVolumeName for one in self._attachments.indexed("node", node)]
 
-    def volumes_for(self, claim: volumes.Claim) -> list[volumes.Volume]:
+    def volumes_for(self, claim: volumes.PersistentVolumeClaim) -> list[volumes.PersistentVolume]:
         """Returns the PVs of the PVC's StorageClass that are unclaimed or pre-bound to its name."""
         free = self.volumes.indexed("offered to", claim.class_name)
         return free + self.volumes.indexed("offered to", f"{claim.class_name} {claim.metadata.key}")
@@ -83,7 +83,7 @@ class Storage:
             return None
         return self._capacities.indexed("class", storage_class.metadata.name)
 
-    async def until_bound(self, bindings: Sequence[Binding], node: str, timeout: float) -> None:
+    async def until_bound(self, bindings: Sequence[ClaimBinding], node: str, timeout: float) -> None:
         """Waits until the PVCs are bound. Raises ValueError if that fails for this node, or after `timeout` seconds."""
 
         def settled() -> bool:
@@ -101,17 +101,17 @@ class Storage:
         if complaint := self._given_up(bindings, node):
             raise ValueError(complaint)
 
-    def _is_bound(self, binding: Binding) -> bool:
+    def _is_bound(self, binding: ClaimBinding) -> bool:
         claim = self.claims.get(binding.claim.metadata.key)
         return claim is not None and claim.is_bound and claim.metadata.uid == binding.claim.metadata.uid
 
-    def _is_known(self, binding: Binding) -> bool:
+    def _is_known(self, binding: ClaimBinding) -> bool:
         claim = self.claims.get(binding.claim.metadata.key)
         if claim is None or not claim.spec.volumeName or claim.status.phase == "Lost":
             return True
         return self.volumes.get(claim.spec.volumeName) is not None
 
-    def _given_up(self, bindings: Sequence[Binding], node: str) -> str:
+    def _given_up(self, bindings: Sequence[ClaimBinding], node: str) -> str:
         """A provisioner that cannot serve the node removes the annotation from the claim: choose another node."""
         for binding in bindings:
             claim = self.claims.get(binding.claim.metadata.key)
@@ -127,7 +127,7 @@ class Storage:
         return ""
 
 
-def _offered_to(volume: volumes.Volume) -> list[str]:
+def _offered_to(volume: volumes.PersistentVolume) -> list[str]:
     """All claims of its class, or only the one that it is reserved for. Most volumes of a cluster have a claim."""
     reference = volume.spec.claimRef
     return [volume.class_name if reference is None else f"{volume.class_name} {reference.key}"]

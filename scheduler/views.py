@@ -7,7 +7,7 @@ from functools import lru_cache
 from msgspec import Struct, structs
 
 from kinds.podspec.node_matching import NodeSelector, NodeSelectorTerm, Taint, Toleration
-from kubeclient.agreements.devices import PodClaim, PodClaimStatus
+from kubeclient.contracts.devices import PodClaim, PodClaimStatus
 from kubeclient.views import BriefMeta, ClaimSource, Condition, LabelSelector, share
 
 Requests = dict[str, str | int | float]

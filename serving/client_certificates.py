@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from apimachinery.user import User
-from component_base import issuers
+from component_base import certificate_chains
 from component_base.clock import Clock
 from component_base.free_memory import empty_at_rest
 from component_base.pki import common_name, organizations
@@ -26,17 +26,17 @@ from component_base.pki import common_name, organizations
 CREDENTIAL_ID = "authentication.kubernetes.io/credential-id"
 UID_OID = x509.ObjectIdentifier("1.3.6.1.4.1.57683.2")  # kubernetes.io's own subject attribute
 #: Enough for all nodes of a large cluster. They call round-robin, so a smaller cache would always miss.
-REMEMBERED = 20_000
-REMEMBERED_BETWEEN = 16
+MAX_CACHED_CERTIFICATES = 20_000
+MAX_CACHED_INTERMEDIATES = 16
 RECHECK_SECONDS = 10.0
 log = logging.getLogger(__name__)
 
 
-class CertificateRefused(Exception):
+class ClientCertificateError(Exception):
     """A client certificate was rejected. The message tells the client why."""
 
 
-def load_authorities(path: str | Path) -> list[x509.Certificate]:
+def load_ca_bundle(path: str | Path) -> list[x509.Certificate]:
     """Loads the CA certificates of a PEM file. Raises FileNotFoundError, or ValueError naming the file."""
     try:
         return x509.load_pem_x509_certificates(Path(path).read_bytes())
@@ -44,7 +44,7 @@ def load_authorities(path: str | Path) -> list[x509.Certificate]:
         raise ValueError(f"{path} holds no PEM certificates: {error}") from error
 
 
-class AuthorityPool:
+class ClientCaPool:
     """Verifies client certificates against a CA bundle file.
 
     The file is reloaded when it changes. If the new content is invalid, the previous CAs stay in use.
@@ -56,7 +56,7 @@ class AuthorityPool:
         self.clock = clock
         self._stamp = self._path.stat().st_mtime_ns
         self._looked = clock.monotonic()
-        self._authorities = load_authorities(path)
+        self._authorities = load_ca_bundle(path)
         #: Certificates with a good signature, from when and until when their chain is valid, and if it is for clients.
         self._seen: OrderedDict[bytes, tuple[x509.Certificate, float, float, bool]] = OrderedDict()
         empty_at_rest(self._forget)
@@ -75,43 +75,45 @@ class AuthorityPool:
         try:
             stamp = self._path.stat().st_mtime_ns
             if stamp != self._stamp:
-                self._authorities, self._stamp = load_authorities(self._path), stamp
+                self._authorities, self._stamp = load_ca_bundle(self._path), stamp
                 self._seen.clear()
                 log.info("client certificates are now checked by what %s holds", self._path)
         except (OSError, ValueError) as error:
             log.warning("keeping the authorities that were read before: %s", error)
 
     def verify(self, der: bytes, others: Sequence[bytes] = ()) -> x509.Certificate:
-        """Verifies and returns a DER certificate; `others` are the intermediates sent. Raises `CertificateRefused`."""
+        """Verifies and returns a DER certificate; `others` are the intermediates sent. Raises
+        `ClientCertificateError`.
+        """
         self._refresh()
         if der not in self._seen:
             chain = self._issued(der, others)
             not_before = max(one.not_valid_before_utc for one in chain).timestamp()
             not_after = min(one.not_valid_after_utc for one in chain).timestamp()
             self._seen[der] = chain[0], not_before, not_after, _for_clients(chain[0])
-            if len(self._seen) > REMEMBERED:
+            if len(self._seen) > MAX_CACHED_CERTIFICATES:
                 self._seen.popitem(last=False)
         (certificate, not_before, not_after, is_for_clients), now = self._seen[der], self.clock.now()
         if now > not_after:
             del self._seen[der]  # it may come again with a renewed intermediate authority
-            raise CertificateRefused("x509: certificate has expired")
+            raise ClientCertificateError("x509: certificate has expired")
         if now < not_before:
-            raise CertificateRefused("x509: certificate is not yet valid")
+            raise ClientCertificateError("x509: certificate is not yet valid")
         if not is_for_clients:
-            raise CertificateRefused("x509: certificate specifies an incompatible key usage")
+            raise ClientCertificateError("x509: certificate specifies an incompatible key usage")
         return certificate
 
-    def _issued(self, der: bytes, others: Sequence[bytes]) -> issuers.Issued:
+    def _issued(self, der: bytes, others: Sequence[bytes]) -> certificate_chains.CertificateChain:
         try:
-            between = others[: issuers.MAX_BETWEEN] or tuple(self._between)
-            found = issuers.find(der, between, self._authorities, self.clock.now())
+            between = others[: certificate_chains.MAX_INTERMEDIATES] or tuple(self._between)
+            found = certificate_chains.build_chain(der, between, self._authorities, self.clock.now())
         except ValueError as error:  # TLS accepts some malformed certificates
-            raise CertificateRefused(f"x509: {error}") from error
+            raise ClientCertificateError(f"x509: {error}") from error
         if found is None:
-            raise CertificateRefused("x509: certificate signed by unknown authority")
+            raise ClientCertificateError("x509: certificate signed by unknown authority")
         for one in found[1:-1]:
             self._between[one.public_bytes(Encoding.DER)] = None
-            if len(self._between) > REMEMBERED_BETWEEN:
+            if len(self._between) > MAX_CACHED_INTERMEDIATES:
                 self._between.popitem(last=False)
         return found
 
@@ -126,26 +128,26 @@ def _for_clients(certificate: x509.Certificate) -> bool:
     return ExtendedKeyUsageOID.CLIENT_AUTH in purposes or ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE in purposes
 
 
-@lru_cache(maxsize=REMEMBERED)  # each node comes again with its next Lease, and subjects are slow to read
+@lru_cache(maxsize=MAX_CACHED_CERTIFICATES)  # each node comes again with its next Lease, and subjects are slow to read
 def user_of(certificate: x509.Certificate, der: bytes) -> User | None:
     """Returns a certificate's user: the common name, with the organizations as groups.
 
-    Returns None without a common name. Raises `CertificateRefused` for an invalid UID.
+    Returns None without a common name. Raises `ClientCertificateError` for an invalid UID.
     """
     name = common_name(certificate.subject)
     if not name:
         return None
     uids = [str(attribute.value) for attribute in certificate.subject.get_attributes_for_oid(UID_OID)]
     if len(uids) > 1:
-        raise CertificateRefused("expected 1 UID, but found multiple")
+        raise ClientCertificateError("expected 1 UID, but found multiple")
     if uids and not uids[0]:
-        raise CertificateRefused("UID cannot be an empty string")
+        raise ClientCertificateError("UID cannot be an empty string")
     extra = {CREDENTIAL_ID: (f"X509SHA256={sha256(der).hexdigest()}",)}
     return User(name, organizations(certificate.subject), "".join(uids), extra)
 
 
 @dataclass(frozen=True, slots=True)
-class HeaderNames:
+class RequestHeaderConfig:
     """Front-proxy authentication settings (--requestheader-*): lower-case header names, in order of precedence."""
 
     username: Sequence[str] = ()
@@ -159,12 +161,14 @@ class HeaderNames:
         return _first(headers, self.username)
 
     def user(self, proxy: x509.Certificate, headers: Mapping[str, str]) -> User | None:
-        """Returns the user that a verified front proxy names in the headers, or None. Raises `CertificateRefused`.
+        """Returns the user that a verified front proxy names in the headers, or None. Raises `ClientCertificateError`.
 
         The values of repeated headers must be joined by line breaks.
         """
         if self.proxies and common_name(proxy.subject) not in self.proxies:
-            raise CertificateRefused(f"x509: subject with cn={common_name(proxy.subject)} is not in the allowed list")
+            raise ClientCertificateError(
+                f"x509: subject with cn={common_name(proxy.subject)} is not in the allowed list"
+            )
         groups = tuple(part for name in self.group for part in headers.get(name, "").split("\n") if part)
         extra: dict[str, tuple[str, ...]] = {}
         for prefix in self.extra_prefix:

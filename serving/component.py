@@ -15,15 +15,15 @@ from component_base.clock import Clock
 from component_base.flags import FlagSet, Values, fail
 from component_base.pki import CertificateAuthority, Usage
 from component_base.tasks import run_service, run_until, spawn
+from kubeclient.failover import read_server_urls
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
-from kubeclient.leader import LeaderElector, LeadershipLost, Timing
+from kubeclient.leader_election import LeaderElectionTiming, LeaderElector, LeadershipLostError
 from kubeclient.rest import RestClient
-from kubeclient.servers import listed
-from serving import upstreams_flags
-from serving.delegated import DelegatedAuth
-from serving.health import Api, HealthApp
-from serving.host import App, HttpServer, HttpsServer
-from serving.trust import ClusterTrust, KnownClients, lasting_file
+from serving import component_flags
+from serving.client_ca import ClientCertAuthenticator, ClusterClientCas, memory_file_path
+from serving.delegated_auth import DelegatedAuth
+from serving.health import AggregatedApi, HealthApp
+from serving.http_server import App, HttpServer, HttpsServer
 
 _SWITCHES = "authentication-tolerate-lookup-failure unsupported-kube-api-over-localhost "
 _TEXTS = """\
@@ -58,7 +58,7 @@ def add_common_flags(flags: FlagSet, port: int, leader_name: str, switches: str 
     flags.string("leader-elect-identity", "", help_text)
     flags.string("leader-elect-resource-name", leader_name, "Name of the Lease.")
     flags.string("leader-elect-resource-namespace", "kube-system", "Namespace of the Lease.")
-    upstreams_flags.declare(flags, _SWITCHES + switches, _TEXTS + texts)
+    component_flags.declare(flags, _SWITCHES + switches, _TEXTS + texts)
 
 
 def load_client(program: str, values: Values, user_agent: str, flag: str = "kubeconfig") -> RestClient:
@@ -107,7 +107,7 @@ async def serve_metrics(values: Values, client: RestClient, clock: Clock) -> Non
     """Serves metrics over HTTPS to authorized bearer tokens, until it is cancelled."""
     host, _, port = values["secure-metrics-address"].rpartition(":")
     pair = Path(values["tls-cert-file"]), Path(values["tls-private-key-file"])
-    allowed, app = upstreams_flags.handshakes(values), HealthApp(DelegatedAuth(client, clock))
+    allowed, app = component_flags.handshakes(values), HealthApp(DelegatedAuth(client, clock))
     server = HttpsServer(app, host.strip("[]"), int(port), *pair, handshakes=allowed)
     await server.start()
     try:
@@ -120,7 +120,7 @@ def self_signed(name: str) -> tuple[Path, Path]:
     """Generates a serving certificate and key that last as long as the process, and returns their paths."""
     authority = CertificateAuthority.create(f"{name}-ca")
     pair = authority.issue(name, dns=(name, "localhost"), ips=("127.0.0.1",), usages=Usage.SERVER)
-    return lasting_file(pair.certificate), lasting_file(pair.key)
+    return memory_file_path(pair.certificate), memory_file_path(pair.key)
 
 
 async def run_component(
@@ -130,7 +130,7 @@ async def run_component(
     clock: Clock,
     stop: asyncio.Event,
     work: Callable[[], Awaitable[None]],
-    api: Api | None = None,
+    api: AggregatedApi | None = None,
 ) -> int:
     """Opens the HTTPS port, and runs `work` until `stop`. Closes `client`, and returns the exit code."""
     clients = {values["kubeconfig"]: client}
@@ -149,7 +149,7 @@ async def run_component(
     print(f"{program}: ready on port {values['secure-port']}", file=sys.stderr, flush=True)
     try:
         await _lead_or_work(values, client, clock, stop, work)
-    except LeadershipLost as error:
+    except LeadershipLostError as error:
         print(f"{program}: {error}; ending, so that nobody works twice", file=sys.stderr)
         return 1
     finally:
@@ -162,9 +162,9 @@ async def run_component(
 
 
 def _port(
-    program: str, values: Values, reviewers: Sequence[RestClient], clock: Clock, api: Api | None
-) -> tuple[HttpsServer, ClusterTrust | None]:
-    """Returns the HTTPS server, and the `ClusterTrust` to refresh while it listens.
+    program: str, values: Values, reviewers: Sequence[RestClient], clock: Clock, api: AggregatedApi | None
+) -> tuple[HttpsServer, ClusterClientCas | None]:
+    """Returns the HTTPS server, and the `ClusterClientCas` to refresh while it listens.
 
     `reviewers` are the API clients for TokenReviews and SubjectAccessReviews.
     """
@@ -173,22 +173,24 @@ def _port(
         pair = self_signed(program)
     known = Path(values["client-ca-file"]) if values["client-ca-file"] else None
     try:
-        trust = None if values["authentication-skip-lookup"] else ClusterTrust(reviewers[0], clock, known)
-        clients = trust or (KnownClients(known, clock) if known is not None else None)
+        trust = None if values["authentication-skip-lookup"] else ClusterClientCas(reviewers[0], clock, known)
+        clients = trust or (ClientCertAuthenticator(known, clock) if known is not None else None)
     except (OSError, ValueError) as error:
         fail(program, f"--client-ca-file: {error}")
     who = clients.user if clients is not None else None
     auth = DelegatedAuth(reviewers[0], clock, who=who, authorizer=reviewers[1])
     files = trust.files if trust is not None else [known] if known is not None else []
     app, address, number = HealthApp(auth, api), values["bind-address"], values["secure-port"]
-    allowed = upstreams_flags.handshakes(values)
+    allowed = component_flags.handshakes(values)
     return HttpsServer(app, address, number, *pair, files, clock=clock, any_certificate=True, handshakes=allowed), trust
 
 
 async def _lead_or_work(
     values: Values, client: RestClient, clock: Clock, stop: asyncio.Event, work: Callable[[], Awaitable[None]]
 ) -> None:
-    """Runs `work` until `stop`; unless --leader-elect=false, it first waits for the Lease. Raises LeadershipLost."""
+    """Runs `work` until `stop`; unless --leader-elect=false, it first waits for the Lease. Raises
+    LeadershipLostError.
+    """
     if not values["leader-elect"]:
         await run_until(stop, work())
         return
@@ -198,12 +200,12 @@ async def _lead_or_work(
         values["leader-elect-resource-name"],
         values["leader-elect-identity"] or f"{os.uname().nodename}_{os.getpid()}",
         clock,
-        Timing(
+        LeaderElectionTiming(
             values["leader-elect-lease-duration"],
             values["leader-elect-renew-deadline"],
             values["leader-elect-retry-period"],
         ),
-        is_alone=lambda: client.config.others is not None and len(listed(client.config.others)) == 1,
+        is_alone=lambda: client.config.others is not None and len(read_server_urls(client.config.others)) == 1,
     )
     try:
         await run_until(stop, elector.run(work))

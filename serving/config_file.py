@@ -21,7 +21,7 @@ import msgspec
 
 from apimachinery import Obj
 from apimachinery.fields import quote
-from component_base.flags import FileOfFlags, Flag, FlagError, FlagSet
+from component_base.flags import ConfigFileValues, Flag, FlagError, FlagSet
 from component_base.lazy import lazily
 
 yaml_body = lazily("apimachinery.schema.yaml_body")  # most components have no such file
@@ -52,14 +52,14 @@ def declare(flags: FlagSet, schema: Path, reader: ModuleType | None = None) -> N
     `content`. Without a reader, unknown fields only cause a warning, as in upstream's kubelet and kube-proxy.
     """
 
-    def opened(name: str) -> FileOfFlags:
+    def opened(name: str) -> ConfigFileValues:
         known: Obj = yaml_body.parse(schema.read_bytes())[0]
         try:
             given, problems = parse(Path(name).read_bytes(), known["kind"], [known["apiVersion"]])
-            config = judged(given, known, unknown=problems if reader is None else None)
+            config = validate_config(given, known, unknown=problems if reader is None else None)
             if problems and reader is not None:
                 raise ValueError(problems[0])
-            found = FileOfFlags()
+            found = ConfigFileValues()
             for field, value, field_schema in _fields(known, config):
                 if "flag" not in field_schema:
                     is_default = value == field_schema.get("default", False) or (value in UNSET and value is not False)
@@ -79,15 +79,15 @@ def declare(flags: FlagSet, schema: Path, reader: ModuleType | None = None) -> N
     flags.add(Flag("config", "", about, "file", lambda name: name and opened(name)))
 
 
-def judged(value: Obj, schema: Obj, place: str = "", unknown: list[str] | None = None) -> Obj:
+def validate_config(value: Obj, schema: Obj, place: str = "", unknown: list[str] | None = None) -> Obj:
     """Validates a configuration against a schema and returns it with defaults, without `apiVersion` and `kind`.
 
     Raises ValueError, prefixed with `place`. If `unknown` is given, unknown fields are appended to it instead.
     """
-    from apimachinery.schema.nodes import Findings
+    from apimachinery.schema.nodes import DecodeReport
     from kinds.custom.version import CustomVersion
 
-    findings, kind = Findings(), CustomVersion("", "", {"name": ""}, lambda: {"type": "object", **schema}, "")
+    findings, kind = DecodeReport(), CustomVersion("", "", {"name": ""}, lambda: {"type": "object", **schema}, "")
     value = kind.prune({name: one for name, one in value.items() if name not in ("apiVersion", "kind")}, findings)
     kind.default(value)
     errors = [str(one).removeprefix("<nil>: Invalid value: ") for one in kind.judge(value)]
@@ -119,12 +119,12 @@ def _text(value: Any, between: str) -> str:
     return ",".join(_text(one, between) for one in value) if isinstance(value, list) else str(value)
 
 
-class Strict(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class StrictConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """A part of a configuration file; unknown fields are an error."""
 
 
 def decode(data: bytes, kind: str, versions: Sequence[str], shape: type[T], group: str = GROUP) -> T:
-    """Strictly decodes a configuration file into `shape`, a `Strict` with `apiVersion` and `kind`.
+    """Strictly decodes a configuration file into `shape`, a `StrictConfig` with `apiVersion` and `kind`.
 
     A version with a slash names its own API group instead of `group`. Raises ValueError.
     """

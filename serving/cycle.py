@@ -2,7 +2,7 @@
 
 Replaces uvicorn's `RequestResponseCycle` at a third of its cost: it sends a response's head and body in one write (one
 TLS record, one system call), checks all header lines together, and creates an asyncio event only if a task waits. Our
-own applications can send a complete response without ASGI messages: see `Cycle.respond`.
+own applications can send a complete response without ASGI messages: see `RequestCycle.respond`.
 """
 
 import asyncio
@@ -18,7 +18,7 @@ from uvicorn.protocols.http.httptools_impl import STATUS_LINE
 from component_base.listening.guard import Guard
 
 if TYPE_CHECKING:
-    from serving.protocol import ServiceProtocol
+    from serving.protocol import Http1Protocol
 
 log = logging.getLogger("uvicorn.error")
 
@@ -27,13 +27,13 @@ Header = tuple[bytes, bytes]
 App = Callable[[Any, Any, Any], Awaitable[None]]
 _CLOSED: Message = {"type": "http.disconnect"}
 #: Status codes without a body and without Content-Length.
-BARE = frozenset((204, 304))
+BODYLESS_STATUSES = frozenset((204, 304))
 TEXT: Header = (b"content-type", b"text/plain; charset=utf-8")
 _CR, _LF = b"\r\n"
 _CLOSING = b"connection: close"
 
 
-class Cycle(ABC):
+class RequestCycle(ABC):
     """One HTTP request and its response.
 
     `body` grows until `more_body` is False. `disconnected` is set when the client has gone.
@@ -227,18 +227,18 @@ class Cycle(ABC):
         """Aborts a response so that the client knows it is incomplete."""
 
 
-class Http1Cycle(Cycle):
+class Http1Cycle(RequestCycle):
     """One request and its response over HTTP/1.1."""
 
     __slots__ = ()
-    _connection: "ServiceProtocol"
+    _connection: "Http1Protocol"
 
     def respond(self, status: int, headers: Sequence[Header], body: bytes) -> None:
         if self.disconnected:
             return
         self._settle()
         lines = [*map(b": ".join, (*self._connection.state.standing(), *headers))]
-        if status not in BARE:
+        if status not in BODYLESS_STATUSES:
             lines.append(b"content-length: %d" % len(body))
         if not self.keep_alive:
             lines.append(_CLOSING)
@@ -273,7 +273,7 @@ class Http1Cycle(Cycle):
                 self.keep_alive, says_close = False, True
         if not self.keep_alive and not says_close:
             lines.append(_CLOSING)
-        if length is None and not self._chunked and not self._is_head and status not in BARE:
+        if length is None and not self._chunked and not self._is_head and status not in BODYLESS_STATUSES:
             self._chunked = True
             lines.append(b"transfer-encoding: chunked")
         self._head = _head(status, lines)

@@ -19,7 +19,7 @@ MOST_BYTES = 4096
 _END = b"\r\n\r\n"
 
 
-class Head:
+class RequestHead:
     """A parsed request line and headers. Copy the ASGI `scope` for each request; `notes` is the application's cache."""
 
     __slots__ = ("_memory", "body_bytes", "notes", "scope")
@@ -35,7 +35,7 @@ class Head:
         return self._memory
 
     @staticmethod
-    def of(connection: dict[str, Any], method: bytes, url: bytes, headers: list[tuple[bytes, bytes]]) -> "Head":
+    def of(connection: dict[str, Any], method: bytes, url: bytes, headers: list[tuple[bytes, bytes]]) -> "RequestHead":
         """Validates and parses a request head; `connection` has the per-connection part of the scope.
 
         Raises ValueError or httptools.HttpParserError.
@@ -47,19 +47,19 @@ class Head:
             raw_path, query = parsed.path or b"/", parsed.query or b""
         path = urllib.parse.unquote(raw_path.decode("ascii"))
         request_fields = {"method": method.decode("ascii"), "path": path, "raw_path": raw_path, "query_string": query}
-        return Head({**connection, **request_fields, "headers": headers})
+        return RequestHead({**connection, **request_fields, "headers": headers})
 
 
-class Heads:
+class RequestHeadCache:
     """Caches request heads on their second use: each takes some KB, and most are never repeated."""
 
     __slots__ = ("_seen", "known")
 
     def __init__(self) -> None:
-        self.known: dict[Hashable, Head] = {}
+        self.known: dict[Hashable, RequestHead] = {}
         self._seen: list[int] = []
 
-    def find(self, data: bytes) -> tuple[Head | None, int]:
+    def find(self, data: bytes) -> tuple[RequestHead | None, int]:
         """The cached head with which `data` begins, if the whole request has arrived; and the index of the body.
 
         The index is 0 if `data` does not contain the end of a head.
@@ -75,12 +75,12 @@ class Heads:
             found.scope, found.body_bytes = found.scope | {"headers": headers}, size
         return found, end
 
-    def keep(self, data: bytes, end: int, head: Head) -> None:
+    def keep(self, data: bytes, end: int, head: RequestHead) -> None:
         """Caches a head if it was seen recently. `data` must be exactly one complete keep-alive request."""
         # The parser skips empty lines around a request. They must not be cached as its body.
         if int(dict(head.scope["headers"]).get(b"content-length", 0)) != len(data) - end:
             return
-        if self.comes_again(key := _key(data, end)):
+        if self.should_cache(key := _key(data, end)):
             head.body_bytes = len(data) - end
             self.known[key] = head
 
@@ -88,7 +88,7 @@ class Heads:
         """Estimates the bytes that the cached heads hold."""
         return sum(head.memory for head in self.known.values())
 
-    def comes_again(self, key: Hashable) -> bool:
+    def should_cache(self, key: Hashable) -> bool:
         """Whether an unknown head was seen lately; then there is room for it in `known`."""
         if (mark := hash(key)) not in self._seen:
             self._seen = [mark, *self._seen][:MOST_HEADS]

@@ -7,15 +7,15 @@ from urllib.parse import parse_qsl
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
-from component_base import indicators
-from serving.delegated import DelegatedAuth, NotAsked, PathAttributes, ResourceAttributes
+from component_base import sli_metrics
+from serving.delegated_auth import AuthorizationUnavailableError, DelegatedAuth, PathAttributes, ResourceAttributes
 
 #: Paths that need no authorisation, as with upstream's --authorization-always-allow-paths.
 OPEN_PATHS = ("/healthz", "/livez", "/readyz")
 PLAIN = "text/plain; charset=utf-8"
 
 
-class Api(Protocol):
+class AggregatedApi(Protocol):
     """An aggregated API that a component serves on its own port, behind an APIService."""
 
     #: The paths that it answers itself.
@@ -34,7 +34,7 @@ class HealthApp:
     Health endpoints are public; with `auth`, the others need delegated authorization.
     """
 
-    def __init__(self, auth: DelegatedAuth | None = None, api: Api | None = None) -> None:
+    def __init__(self, auth: DelegatedAuth | None = None, api: AggregatedApi | None = None) -> None:
         self._auth = auth
         self._api = api
 
@@ -42,14 +42,14 @@ class HealthApp:
         path = str(scope["path"])
         endpoint, _, only = path.strip("/").partition("/")
         if f"/{endpoint}" in OPEN_PATHS:
-            indicators.note(endpoint, "ping", True)  # a service that answers is healthy
+            sli_metrics.note(endpoint, "ping", True)  # a service that answers is healthy
             verbose = any(key == "verbose" for key, _ in parse_qsl(scope["query_string"].decode(), True))
             text = f"[+]ping ok\n{endpoint} check passed\n" if verbose else "ok"
-            await answer(send, *((200, text) if only in ("", "ping") else (404, "404 page not found\n")))
+            await send_response(send, *((200, text) if only in ("", "ping") else (404, "404 page not found\n")))
             return
         denial = await self._refusal(scope, path) if self._auth is not None else None
         if denial is not None:
-            await answer(send, *denial)
+            await send_response(send, *denial)
             return
         if self._api is not None and path.startswith(self._api.prefixes):
             query = dict(parse_qsl(scope["query_string"].decode("latin-1"), True))
@@ -58,9 +58,9 @@ class HealthApp:
                 code, body = 200, await self._api.answer(str(scope["method"]), path, query, accept)
             except StatusError as error:
                 code, body = error.code, error.body()
-            await answer(send, code, json.dumps(body, separators=(",", ":")), "application/json")
+            await send_response(send, code, json.dumps(body, separators=(",", ":")), "application/json")
             return
-        await answer(send, *_page(str(scope["method"]), path))
+        await send_response(send, *_page(str(scope["method"]), path))
 
     async def _refusal(self, scope: Any, path: str) -> tuple[int, str] | None:
         assert self._auth is not None
@@ -73,7 +73,7 @@ class HealthApp:
             wanted = self._api.attributes(verb, path)
         try:
             allowed, _ = await self._auth.authorize(user, wanted)
-        except NotAsked as error:
+        except AuthorizationUnavailableError as error:
             return 500, f'Internal Server Error: "{path}": {error}'
         return None if allowed else (403, f'Forbidden: user "{user.name}" cannot {verb} path "{path}"')
 
@@ -89,10 +89,10 @@ def _page(method: str, path: str) -> tuple[int, str | bytes, str]:
         return 405, "405: Method Not Allowed", PLAIN
     if path == "/version":
         return 200, json.dumps(VERSION, separators=(",", ":")), "application/json"
-    return 200, (metrics if path == "/metrics" else indicators).exposition(), metrics.CONTENT_TYPE
+    return 200, (metrics if path == "/metrics" else sli_metrics).exposition(), metrics.CONTENT_TYPE
 
 
-async def answer(send: Any, code: int, text: str | bytes, kind: str = PLAIN) -> None:
+async def send_response(send: Any, code: int, text: str | bytes, kind: str = PLAIN) -> None:
     body = text.encode() if isinstance(text, str) else text
     headers = [
         (b"content-type", kind.encode()),

@@ -17,18 +17,18 @@ from component_base.http2.connection import (
     REFUSED_STREAM,
     STREAM_CLOSED,
     WINDOW_UPDATE,
-    ConnectionFault,
     Http2Connection,
+    Http2ProtocolError,
     frame,
 )
-from component_base.http2.headers import CUT, HeaderDecoder, Headers
+from component_base.http2.headers import TRUNCATED, HeaderDecoder, Headers
 from component_base.http2.pings import Keepalive
 from component_base.http2.stream import Http2Stream
 from component_base.listening.heads import HEAD_SECONDS, HeadError
 from serving.cycle import App
-from serving.heads import Heads
-from serving.http2_cycle import Http2Cycle, Malformed, scope_of
-from serving.protocol import KEEP_ALIVE_SECONDS, ServiceState, about
+from serving.heads import RequestHeadCache
+from serving.http2_cycle import Http2Cycle, MalformedRequestError, scope_of
+from serving.protocol import KEEP_ALIVE_SECONDS, HttpServerState, about
 
 #: The largest head, and how much of a body may come before it is read. Upstream has the same window.
 MOST_BYTES: Final = 256 * 1024
@@ -77,12 +77,12 @@ class RequestStream(Http2Stream):
 class Http2Protocol(Http2Connection):
     """One connection, on which the client may have `most_streams` requests at a time."""
 
-    def __init__(self, app: App, state: ServiceState, most_streams: int) -> None:
+    def __init__(self, app: App, state: HttpServerState, most_streams: int) -> None:
         super().__init__(0, Keepalive(), MOST_BYTES, HeaderDecoder(MOST_BYTES, 0))
         self.settings = {MAX_CONCURRENT_STREAMS: most_streams, MAX_HEADER_LIST_SIZE: MOST_BYTES}
         self.app, self.state, self._most = app, state, most_streams
         self._about: dict[str, Any] = {}
-        self._heads = Heads()
+        self._heads = RequestHeadCache()
         #: What has yet to come of the client's first bytes.
         self._preface = PREFACE
         self._running = 0
@@ -112,7 +112,7 @@ class Http2Protocol(Http2Connection):
         if self._preface:
             start, data = data[: len(self._preface)], data[len(self._preface) :]
             if not self._preface.startswith(start):
-                self.fail(ConnectionFault(PROTOCOL_ERROR, "the client has chosen HTTP/2, but does not speak it"))
+                self.fail(Http2ProtocolError(PROTOCOL_ERROR, "the client has chosen HTTP/2, but does not speak it"))
             self._preface = self._preface[len(start) :]
         super().data_received(data)
         if self.is_paused and not self.is_closed and self.transport.get_write_buffer_size() > _MOST_UNREAD_BYTES:
@@ -167,12 +167,12 @@ class Http2Protocol(Http2Connection):
             self.reset(stream, PROTOCOL_ERROR)
             return
         self.streams[stream_id] = stream
-        if headers[-1:] == (CUT,):
+        if headers[-1:] == (TRUNCATED,):
             Http2Cycle.refuse(stream, 431, "the request head is too large")
             return
         try:
             scope = scope_of(self._about, self._heads, tuple([one for one in headers if one[0] != "content-length"]))
-        except Malformed:
+        except MalformedRequestError:
             self.reset(stream, PROTOCOL_ERROR)
             return
         except HeadError as error:
@@ -181,7 +181,7 @@ class Http2Protocol(Http2Connection):
         if lengths or not ends:  # as HTTP/1.1 says that a body follows
             framing_header = (b"content-length", lengths[0].encode()) if lengths else (b"transfer-encoding", b"chunked")
             scope["headers"] = [*scope["headers"], framing_header]
-        if self.state.sends_away(self):
+        if self.state.should_go_away(self):
             self.go_away(MAX_STREAM_ID)  # requests that are on their way are still served
         cycle = stream.cycle = Http2Cycle(stream, scope, True, ("expect", "100-continue") in headers)
         scope["extensions"]["skiff.answer"] = cycle
@@ -193,7 +193,7 @@ class Http2Protocol(Http2Connection):
     def _on_trailers(self, stream_id: int, headers: Headers, ends: bool) -> None:
         """They only end the request: a proxy before us has checked its headers, but not these."""
         if not stream_id & 1 or not ends or any([name.startswith(":") for name, _ in headers]):
-            raise ConnectionFault(PROTOCOL_ERROR, "a stream was used again")
+            raise Http2ProtocolError(PROTOCOL_ERROR, "a stream was used again")
         stream: RequestStream | None = self.streams.get(stream_id)
         self.count_overhead(1.0)
         if stream is not None:

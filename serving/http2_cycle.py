@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Any
 import httptools
 
 from component_base.http2.connection import INTERNAL_ERROR
-from component_base.http2.headers import OF_CONNECTION, Headers, encode_head
+from component_base.http2.headers import CONNECTION_HEADERS, Headers, encode_head
 from component_base.listening.heads import HeadError
-from serving.cycle import BARE, TEXT, App, Cycle, Header
-from serving.heads import MOST_BYTES, Head, Heads
+from serving.cycle import BODYLESS_STATUSES, TEXT, App, Header, RequestCycle
+from serving.heads import MOST_BYTES, RequestHead, RequestHeadCache
 from serving.protocol import KEEP_ALIVE_SECONDS
 
 if TYPE_CHECKING:
@@ -22,48 +22,48 @@ _is_name = re.compile(r"[a-z0-9!#$%&'*+.^_`|~-]+").fullmatch
 _has_control = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]").search
 
 
-class Malformed(Exception):
+class MalformedRequestError(Exception):
     """The head breaks a rule of HTTP/2 itself, so its stream is reset (RFC 9113, 8.1.1)."""
 
 
-def scope_of(connection: dict[str, Any], heads: Heads, fields: Headers) -> dict[str, Any]:
-    """Builds an ASGI scope from HTTP/2 header fields. Raises `Malformed` or HeadError."""
+def scope_of(connection: dict[str, Any], heads: RequestHeadCache, fields: Headers) -> dict[str, Any]:
+    """Builds an ASGI scope from HTTP/2 header fields. Raises `MalformedRequestError` or HeadError."""
     head = heads.known.get(fields)
     if head is None:
         head = _parse(connection, fields)
-        if heads.comes_again(fields) and sum(len(name) + len(value) for name, value in fields) < MOST_BYTES:
+        if heads.should_cache(fields) and sum(len(name) + len(value) for name, value in fields) < MOST_BYTES:
             heads.known[fields] = head
     return head.scope | {"extensions": connection["extensions"] | {"skiff.notes": head.notes}}
 
 
-def _parse(connection: dict[str, Any], fields: Headers) -> Head:
+def _parse(connection: dict[str, Any], fields: Headers) -> RequestHead:
     """Takes only what HTTP/1.1 could say, too: applications rely on that, and pass requests on in it."""
     pseudo: dict[str, bytes] = {}
     headers: list[Header] = []
     for name, value in fields:
         if (not value.isprintable() and _has_control(value)) or (name == "te" and value != "trailers"):
-            raise Malformed
+            raise MalformedRequestError
         if (name in _NEEDED or name == ":authority") and name not in pseudo and not headers:
             pseudo[name] = value.encode("latin-1")
         elif _is_name(name):
             headers.append((name.encode(), value.encode("latin-1").strip()))
         else:
-            raise Malformed
+            raise MalformedRequestError
     names = dict(headers)
-    if not all(map(pseudo.get, _NEEDED)) or not OF_CONNECTION.isdisjoint(names):
-        raise Malformed
+    if not all(map(pseudo.get, _NEEDED)) or not CONNECTION_HEADERS.isdisjoint(names):
+        raise MalformedRequestError
     if b"cookie" in names:  # browsers send each in a field of its own
         cookies = b"; ".join(value for name, value in headers if name == b"cookie")
         headers = [*(one for one in headers if one[0] != b"cookie"), (b"cookie", cookies)]
     if b"host" not in names:
         headers.append((b"host", pseudo.get(":authority", b"")))
     elif pseudo.get(":authority", names[b"host"]) != names[b"host"]:
-        raise Malformed
+        raise MalformedRequestError
     method, url = pseudo[":method"], pseudo[":path"]
     try:
         httptools.HttpRequestParser(None).feed_data(b"%b %b HTTP/1.1\r\n" % (method, url))
         if b" " not in method + url:
-            return Head.of(connection, method, url, headers)
+            return RequestHead.of(connection, method, url, headers)
     except HeadError:
         raise
     except (httptools.HttpParserError, ValueError):
@@ -71,7 +71,7 @@ def _parse(connection: dict[str, Any], fields: Headers) -> Head:
     raise HeadError(400, "the request's method or URL cannot be read")
 
 
-class Http2Cycle(Cycle):
+class Http2Cycle(RequestCycle):
     """One request and its response over HTTP/2."""
 
     __slots__ = ()
@@ -100,7 +100,9 @@ class Http2Cycle(Cycle):
     def respond(self, status: int, headers: Sequence[Header], body: bytes) -> None:
         if not self.disconnected:
             self._left = len(body)
-            self._send_head(status, headers if status in BARE else [*headers, (b"content-length", b"%d" % len(body))])
+            self._send_head(
+                status, headers if status in BODYLESS_STATUSES else [*headers, (b"content-length", b"%d" % len(body))]
+            )
             self._body(body, False)
 
     def _begin(self, status: int, headers: Sequence[Header]) -> None:
@@ -110,7 +112,7 @@ class Http2Cycle(Cycle):
 
     def _send_head(self, status: int, fields: Sequence[Header]) -> None:
         self._settle()
-        stream, self._is_head = self._connection, self._is_head or status in BARE
+        stream, self._is_head = self._connection, self._is_head or status in BODYLESS_STATUSES
         block = encode_head([(b":status", b"%d" % status), *stream.state.standing(), *fields])
         stream.connection.send_headers(stream.id, block, False)
 

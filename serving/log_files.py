@@ -15,7 +15,7 @@ from urllib.parse import quote
 from fastapi import FastAPI
 from fastapi.responses import FileResponse, HTMLResponse, RedirectResponse, Response
 
-from serving.plain_app import NOT_FOUND, refusal
+from serving.plain_app import NOT_FOUND, error_response
 
 SNIFFED = 512
 TEXT = frozenset(range(0x20, 0x100)) | frozenset(b"\t\n\f\r\x1b")
@@ -29,11 +29,11 @@ def add_log_files(app: FastAPI, folder: Path) -> None:
     def show(name: str = "") -> Response:
         descriptor = _find(folder, name)
         if descriptor is None:
-            return HTMLResponse(_page("")) if not name else refusal(404, NOT_FOUND)
+            return HTMLResponse(_page("")) if not name else error_response(404, NOT_FOUND)
         itself = f"/proc/self/fd/{descriptor}"
         if not os.access(itself, os.R_OK):
             os.close(descriptor)
-            return refusal(403, "403 Forbidden")
+            return error_response(403, "403 Forbidden")
         if stat.S_ISREG(os.fstat(descriptor).st_mode):
             return _OpenFile(
                 descriptor, path=itself, media_type=_kind(itself), headers={"x-content-type-options": "nosniff"}

@@ -10,7 +10,7 @@ from starlette.exceptions import HTTPException
 NOT_FOUND = "404 page not found\n"
 
 
-def refusal(code: int, text: str) -> Response:
+def error_response(code: int, text: str) -> Response:
     return PlainTextResponse(text, code, {"x-content-type-options": "nosniff"})
 
 
@@ -20,13 +20,13 @@ def plain_app(title: str) -> FastAPI:
     @app.exception_handler(HTTPException)
     async def refused(request: Request, error: HTTPException) -> Response:
         code = error.status_code
-        response = refusal(code, NOT_FOUND if code == 404 else f"{code}: {HTTPStatus(code).phrase}")
+        response = error_response(code, NOT_FOUND if code == 404 else f"{code}: {HTTPStatus(code).phrase}")
         response.headers.update(error.headers or {})
         return response
 
     @app.exception_handler(RequestValidationError)
     async def misunderstood(request: Request, error: RequestValidationError) -> Response:
         where = ".".join(str(part) for part in error.errors()[0]["loc"][1:])
-        return refusal(400, f"invalid value of {where}: {error.errors()[0]['msg']}")
+        return error_response(400, f"invalid value of {where}: {error.errors()[0]['msg']}")
 
     return app

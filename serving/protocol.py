@@ -4,7 +4,7 @@
   verified it, unless the server accepts any; then `client_chain` has the further certificates the client sent.
 - `scope["extensions"]["skiff.upgrade"]`, an `Upgrade` when the client asks for one: `await hijack()` returns the raw
   connection after the request head, and the caller then responds on it. Until then the request is like any other.
-- `scope["extensions"]["skiff.answer"]`, the `Cycle`, for applications that send a complete response at once.
+- `scope["extensions"]["skiff.answer"]`, the `RequestCycle`, for applications that send a complete response at once.
 - `scope["extensions"]["skiff.notes"]`, a dict shared by all requests of the connection whose heads differ in nothing
   but Content-Length, for what the application has derived from them.
 - `scope["extensions"]["skiff.guard"]` limits the connection until the application calls `mark_authenticated`.
@@ -27,15 +27,15 @@ from uvicorn.protocols.http.httptools_impl import STATUS_LINE, HttpToolsProtocol
 from uvicorn.protocols.utils import get_local_addr, get_remote_addr, is_ssl
 from uvicorn.server import ServerState
 
-from component_base import issuers
+from component_base import certificate_chains
 from component_base.clock import Clock
 from component_base.listening.guard import REQUEST_BYTES, Guard, guard_of
 from component_base.listening.heads import HEAD_SECONDS, MAX_FIELDS, HeadError, head_memory, too_many_fields
 from component_base.polling import Polling
 from serving.cohorts import Cohorts
-from serving.cycle import App, Cycle, Header, Http1Cycle
-from serving.heads import Head, Heads, scope_memory
-from serving.outbox import Outbox
+from serving.cycle import App, Header, Http1Cycle, RequestCycle
+from serving.heads import RequestHead, RequestHeadCache, scope_memory
+from serving.response_batching import ResponseBatcher
 
 #: The default of Go's http.Server, which upstream keeps.
 MAX_HEAD_BYTES = 1024 * 1024
@@ -55,7 +55,7 @@ SURPLUS_CHANCE = 0.01
 _ASGI = {"version": "3.0", "spec_version": "2.3"}
 
 
-class ServiceState(ServerState):
+class HttpServerState(ServerState):
     """The state shared by all connections of one HTTP server."""
 
     #: Each can `shutdown` and `abandon`.
@@ -68,7 +68,7 @@ class ServiceState(ServerState):
         self.taken: WeakSet[asyncio.StreamWriter] = WeakSet()
         #: How many bytes of bodies all requests together may still gather, besides the first 64 kB of each.
         self.room = 32 * 1024 * 1024
-        self.outbox = Outbox()
+        self.outbox = ResponseBatcher()
         self.cohorts = Cohorts()
         self.polling: Polling | None = None
         #: The part of the requests after which the client has to connect anew; it adds up to 1 for each of them.
@@ -104,7 +104,7 @@ class ServiceState(ServerState):
         if self.trusts is not None and tls["client_certificate"] is not None:
             guard.has_valid_certificate = partial(self.trusts, tls["client_certificate"], tls["client_chain"])
 
-    def sends_away(self, connection: object) -> bool:
+    def should_go_away(self, connection: object) -> bool:
         """Counts a request; True if its client has to connect anew afterwards."""
         # Requests in a row count once: a connection that has all of the load would only take it to the next process.
         counts, self._last_asker = self.surplus and id(connection) != self._last_asker, id(connection)
@@ -113,7 +113,7 @@ class ServiceState(ServerState):
             self.surplus -= 1
         return self.leaving >= 1
 
-    def start(self, connection: object, cycle: Cycle, app: App, loop: asyncio.AbstractEventLoop) -> None:
+    def start(self, connection: object, cycle: RequestCycle, app: App, loop: asyncio.AbstractEventLoop) -> None:
         """Runs a request, at once or with the next cohort."""
         if self.polling is not None:
             self.polling.asked(connection, not self.outbox.unanswered)
@@ -127,12 +127,12 @@ class ServiceState(ServerState):
             return
         self.cohorts.add(partial(self._begin, cycle, app, loop), self.outbox.unanswered, cycle.scope)
 
-    def _begin(self, cycle: Cycle, app: App, loop: asyncio.AbstractEventLoop, cohort: int) -> None:
+    def _begin(self, cycle: RequestCycle, app: App, loop: asyncio.AbstractEventLoop, cohort: int) -> None:
         cycle.cohort = cohort
         cycle.task = loop.create_task(cycle.run(app))
         self.tasks.add(cycle.task)
 
-    def answered(self, cycle: Cycle) -> None:
+    def answered(self, cycle: RequestCycle) -> None:
         """Records that a request's response has started, or that it ended without one."""
         self.outbox.unanswered -= 1
         if cycle.cohort:
@@ -143,7 +143,7 @@ def about(transport: asyncio.Transport) -> dict[str, Any]:
     """The part of ASGI's scope that all requests of a connection share."""
     client, tls = get_remote_addr(transport), transport.get_extra_info("ssl_object")
     certificate = tls.getpeercert(binary_form=True) if tls is not None else None
-    chain = issuers.sent(tls)[1:] if certificate is not None else ()
+    chain = certificate_chains.peer_certificates(tls)[1:] if certificate is not None else ()
     return {
         "type": "http",
         "asgi": _ASGI,
@@ -178,7 +178,7 @@ class PipelineFlow(FlowControl):
 class Upgrade:
     """An HTTP upgrade request. The application may take over the connection once with `hijack`, before responding."""
 
-    def __init__(self, connection: "ServiceProtocol", protocol: str) -> None:
+    def __init__(self, connection: "Http1Protocol", protocol: str) -> None:
         self._connection = connection
         self.protocol = protocol  # the requested protocol in lower case: `websocket`, `spdy/3.1`
 
@@ -186,17 +186,17 @@ class Upgrade:
         return self._connection.hand_over()
 
 
-class ServiceProtocol(HttpToolsProtocol):
+class Http1Protocol(HttpToolsProtocol):
     """An HTTP/1.1 server connection, with uvicorn's keep-alive and shutdown handling and our own request parsing."""
 
-    cycle: Cycle | None  # type: ignore[assignment]
+    cycle: RequestCycle | None  # type: ignore[assignment]
     flow: PipelineFlow
-    pipeline: deque[Cycle]  # type: ignore[assignment]
+    pipeline: deque[RequestCycle]  # type: ignore[assignment]
 
     def __init__(
         self,
         config: Config,
-        server_state: ServiceState,
+        server_state: HttpServerState,
         app_state: dict[str, Any],
         _loop: asyncio.AbstractEventLoop | None = None,
     ) -> None:
@@ -207,13 +207,13 @@ class ServiceProtocol(HttpToolsProtocol):
         self._url = b""
         self.headers = []
         #: The request whose turn it is. `cycle` is the last one that has arrived, and may wait in `pipeline`.
-        self._running: Cycle | None = None
+        self._running: RequestCycle | None = None
         #: Bytes since the last part of a body or end of a request. The parser tells of a field only when it has ended.
         self._head_bytes = 0
         self._in_head = True
-        self._heads = Heads()
+        self._heads = RequestHeadCache()
         #: The last request's head, if it may be cached.
-        self._head: Head | None = None
+        self._head: RequestHead | None = None
         self._begun = 0
         #: The last request has arrived completely, and nothing of the next one.
         self._is_between = True
@@ -390,7 +390,7 @@ class ServiceProtocol(HttpToolsProtocol):
             name == b"expect" and value.lower() == b"100-continue" for name, value in self.headers
         )
         keep_alive = version != "1.0" and self.parser.should_keep_alive()
-        head = Head.of(self._about, self.parser.get_method(), self._url, self.headers)
+        head = RequestHead.of(self._about, self.parser.get_method(), self._url, self.headers)
         head.scope["http_version"] = version
         extensions = self._about["extensions"].copy()
         if upgrade := self._get_upgrade() if self.parser.should_upgrade() else None:
@@ -402,8 +402,10 @@ class ServiceProtocol(HttpToolsProtocol):
         self._url, self.headers, self._head_bytes = b"", [], 0  # an idle connection must not keep a large head
         self._take(self._cycle(head, extensions, keep_alive, expects))
 
-    def _cycle(self, head: Head, extensions: dict[str, Any], keep_alive: bool, expects_continue: bool) -> Cycle:
-        if (self.state.leaving_chance or self.state.surplus) and self.state.sends_away(self):
+    def _cycle(
+        self, head: RequestHead, extensions: dict[str, Any], keep_alive: bool, expects_continue: bool
+    ) -> RequestCycle:
+        if (self.state.leaving_chance or self.state.surplus) and self.state.should_go_away(self):
             keep_alive = False
         scope = head.scope.copy()
         scope["extensions"] = extensions
@@ -411,7 +413,7 @@ class ServiceProtocol(HttpToolsProtocol):
         extensions["skiff.answer"], extensions["skiff.notes"] = cycle, head.notes
         return cycle
 
-    def _take(self, cycle: Cycle) -> None:
+    def _take(self, cycle: RequestCycle) -> None:
         before, self.cycle = self.cycle, cycle
         if (before is None or before.response_complete) and not self.flow.write_paused:
             self._start(cycle)
@@ -433,7 +435,7 @@ class ServiceProtocol(HttpToolsProtocol):
             if unparsed:
                 self.data_received(unparsed)
 
-    def _start(self, cycle: Cycle) -> None:
+    def _start(self, cycle: RequestCycle) -> None:
         self._running = cycle
         self.state.start(self, cycle, self.app, self.loop)
 
@@ -474,7 +476,7 @@ class ServiceProtocol(HttpToolsProtocol):
         else:
             self.transport.close()
 
-    def _end_body(self, cycle: Cycle) -> None:
+    def _end_body(self, cycle: RequestCycle) -> None:
         if cycle.more_body and cycle.response_complete:
             self.transport.close()
 

@@ -15,14 +15,14 @@ from solo import quick_imports
 
 def main() -> None:
     sys.path += sys.argv[3:]
-    import_cache = hurry()
+    import_cache = speed_up_imports()
     import shutil
     import socket
     import tempfile
     from contextlib import suppress
     from pathlib import Path
 
-    from solo.forks import Original, quiet_logs
+    from solo.fork_server import Original, quiet_logs
 
     listener = socket.socket(fileno=int(sys.argv[1]))
     quiet_logs()
@@ -35,7 +35,7 @@ def main() -> None:
     shutil.rmtree(sys.argv[2])
 
 
-def hurry() -> quick_imports.Keeper:
+def speed_up_imports() -> quick_imports.Keeper:
     """Installs the import cache and disables garbage collection. Call `end` on the result after the imports."""
     gc.disable()  # Nearly all objects live until the first fork; collections would make the start a tenth longer.
     import_cache = quick_imports.Keeper(quick_imports.place())

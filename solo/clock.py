@@ -6,7 +6,7 @@ import time
 from collections import Counter
 
 #: A sleep duration seen this often counts as periodic, such as a sync every 30 s, and not as a deadline.
-REGULAR = 3
+PERIODIC_THRESHOLD = 3
 #: Shorter sleeps, such as node health checks, are compared to a tenth of a second. Longer ones must be exactly equal,
 #: so that a CronJob's next run stays a deadline.
 SHORT_SECONDS = 55.0
@@ -39,9 +39,9 @@ class ClusterClock:
             self._lengths.clear()
         length = round(seconds, 1) if seconds < SHORT_SECONDS else seconds
         self._lengths[length] += 1
-        await self._wait(seconds, self._lengths[length] < REGULAR)
+        await self._wait(seconds, self._lengths[length] < PERIODIC_THRESHOLD)
 
-    async def keep_appointment(self, seconds: float) -> None:
+    async def sleep_exactly(self, seconds: float) -> None:
         """Like `sleep`, but `advance` always stops at its end, even if it repeats very often."""
         await self._wait(seconds, True)
 
@@ -58,7 +58,7 @@ class ClusterClock:
         assert seconds >= 0, seconds
         self._ahead += seconds
 
-    def next_appointment(self) -> float:
+    def seconds_to_next_deadline(self) -> float:
         """Returns the seconds until the next non-periodic timer, or infinity if there is none."""
         dues = (due for due, _, wake, is_deadline in self._sleepers if is_deadline and not wake.done())
         return min(dues, default=float("inf")) - self.monotonic()

@@ -10,29 +10,29 @@ from collections.abc import Callable
 from pathlib import Path
 
 from apiserver import options
-from apiserver.assembly import Assembly
+from apiserver.assembly import ServerComponents
 from component_base.clock import Clock
 from component_base.pki import CertificateAuthority, Usage
 from component_base.rng import seeded, system_rng
-from component_base.tasks import keep_up, spawn
-from controller_manager.catalog import ENTRIES, Manager
+from component_base.tasks import restart_on_failure, spawn
+from controller_manager.catalog import ENTRIES, ControllerManager
 from controller_manager.entry import ROLES, additions
 from controller_manager.options import flags
-from controller_manager.service_cidrs import SERVICE_CIDRS, settled
+from controller_manager.service_cidrs import SERVICE_CIDRS, readiness_patches
 from etcd_raft.store.machine import StoreMachine
-from kubeclient.agreements import node_folders
-from kubeclient.agreements.volumes import CLASSES, DEFAULT_CLASS
+from kubeclient.contracts import local_path_volumes
+from kubeclient.contracts.volumes import CLASSES, DEFAULT_CLASS
 from kubeclient.event_series import SeriesRecorder
-from kubeclient.informer import Informers
+from kubeclient.informer import InformerFactory
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 from kubeclient.views import Meta
-from serving.host import App, HttpServer, HttpsServer
-from solo import kept as keeping
-from solo.door import Door
-from solo.kept import Kept
-from solo.store import STORE, fill, offer_store
-from solo.wires import cluster_loop
+from serving.http_server import App, HttpServer, HttpsServer
+from solo import bootstrap_cache as keeping
+from solo.bootstrap_cache import BootstrapCache
+from solo.fault_injection import FaultInjector
+from solo.memory_transport import cluster_loop
+from solo.store import STORE, fill, start_datastore
 
 ADDRESS = "127.0.0.1"
 #: New objects between two garbage collections. Each collection writes to pages that forks share, and so copies them.
@@ -50,8 +50,8 @@ USERS = {
 }
 
 
-class KnownToken:
-    """A token that never expires, as `kubeclient.rest.Tokens`."""
+class StaticToken:
+    """A token that never expires, as `kubeclient.rest.TokenProvider`."""
 
     def __init__(self, token: str) -> None:
         self._token = token
@@ -69,8 +69,8 @@ class ControlPlane:
     Private keys are written to the given directory, so only its owner may have access.
     """
 
-    def __init__(self, folder: Path, clock: Clock, kept: Kept | None = None) -> None:
-        """`kept` is what an earlier start has saved, see `kept.py`."""
+    def __init__(self, folder: Path, clock: Clock, kept: BootstrapCache | None = None) -> None:
+        """`kept` is what an earlier start has saved, see `bootstrap_cache.py`."""
         self.folder = folder
         self.kept = kept
         self.clock = clock
@@ -78,7 +78,7 @@ class ControlPlane:
         self._tokens = {name: self._rng.getrandbits(128).to_bytes(16, "big").hex() for name in USERS}
         self._server: PreparedServer
         #: The middleware that handles all requests of external clients.
-        self.door: Door
+        self.door: FaultInjector
 
     async def start(self) -> None:
         """Starts everything except the public port. Returns once the components have read the initial objects."""
@@ -95,23 +95,25 @@ class ControlPlane:
             (self.folder / f"{name}.crt").write_bytes(pair.certificate)
             (self.folder / f"{name}.key").write_bytes(pair.key)
         self.write_tokens()
-        objects = keeping.used(self.kept)
+        objects = keeping.restore(self.kept)
         machine = StoreMachine()
-        fill(machine, keeping.created(objects, self.clock.now()))
-        offer_store(loop, self.clock, self._rng, machine)
+        fill(machine, keeping.with_timestamps(objects, self.clock.now()))
+        start_datastore(loop, self.clock, self._rng, machine)
         app = await self.start_apiserver(options.parse(self._flags()), 6443, bool(objects))
         if not objects:
             await self.grant_controllers()
             # Creates the StorageClass that claims get by default.
             client = self.client("system:solo")
             metadata = {"name": "standard", "annotations": {DEFAULT_CLASS: "true"}}
-            storage = {"metadata": metadata, **node_folders.STORAGE_CLASS}
+            storage = {"metadata": metadata, **local_path_volumes.STORAGE_CLASS}
             await client.create(CLASSES, storage)
             service_cidr = await client.get(f"{SERVICE_CIDRS}/kubernetes")
             meta = Meta("kubernetes", uid=service_cidr["metadata"]["uid"])
-            for patch in settled(meta, [], self.clock.now()):  # or else the controller would write them in every start
+            for patch in readiness_patches(
+                meta, [], self.clock.now()
+            ):  # or else the controller would write them in every start
                 await client.patch(patch.path, patch.body)
-            self.kept = await keeping.gathered(f"http://{STORE}:2379", self.clock)
+            self.kept = await keeping.capture(f"http://{STORE}:2379", self.clock)
         directory = self.folder
         ca = directory / "ca.crt"
         accounts = f"--root-ca-file={ca}", f"--service-account-private-key-file={directory / 'sa.key'}"
@@ -119,7 +121,7 @@ class ControlPlane:
         self.start_controllers([*accounts, *signing])
         await self.start_scheduler()
         files = directory / "server.crt", directory / "server.key", [ca]
-        self.door = Door(app, lambda: machine.space.revision)
+        self.door = FaultInjector(app, lambda: machine.space.revision)
         self._server = PreparedServer(self.door, ADDRESS, 0, *files, clock=self.clock, any_certificate=True)
         self._server.prepare()
         self.door.connections = self._server.state.connections
@@ -130,7 +132,7 @@ class ControlPlane:
         `port` is the port for external clients. `has_objects` means that the datastore is already populated.
         """
         loop = cluster_loop()
-        assembly = Assembly(chosen, self.clock)
+        assembly = ServerComponents(chosen, self.clock)
         assembly.start()
         await assembly.loaded()
         loop.offer(APISERVER, HttpServer(assembly.app, ADDRESS, 0, clock=self.clock).protocols())
@@ -185,26 +187,28 @@ class ControlPlane:
         shared = self.client("system:kube-controller-manager")
 
         def of_account(name: str) -> RestClient:
-            return shared.with_tokens(KnownToken(self._tokens[_ACCOUNT + name]))
+            return shared.with_tokens(StaticToken(self._tokens[_ACCOUNT + name]))
 
-        manager = Manager(values, shared, self.clock, of_account)
+        manager = ControllerManager(values, shared, self.clock, of_account)
         for runner in manager.runners:
             runner.longest_rest = 0.0  # tests would mistake a pause for a settled cluster
         spawn(manager.run(), "controllers")
 
     async def start_scheduler(self) -> None:
-        from scheduler.binding import Cluster  # not every cluster has a scheduler
+        from scheduler.binding import SchedulerClient  # not every cluster has a scheduler
         from scheduler.service import SchedulerService
 
         client = self.client("system:kube-scheduler")
         recorder = SeriesRecorder(client, "default-scheduler", self.clock)
-        informers = Informers(client, self.clock, recorder)
+        informers = InformerFactory(client, self.clock, recorder)
         rng = seeded(self._rng.getrandbits(64))
-        scheduler = SchedulerService(informers, Cluster(client, {"default-scheduler": recorder}), self.clock, rng)
+        scheduler = SchedulerService(
+            informers, SchedulerClient(client, {"default-scheduler": recorder}), self.clock, rng
+        )
         spawn(informers.run(), "the scheduler's informers")
         spawn(recorder.run(), "the scheduler's events")
         await informers.synced()
-        spawn(keep_up(scheduler.run, "scheduling", self.clock), "scheduler")
+        spawn(restart_on_failure(scheduler.run, "scheduling", self.clock), "scheduler")
 
 
 class PreparedServer(HttpsServer):
@@ -217,7 +221,7 @@ class PreparedServer(HttpsServer):
         return self._prepared
 
 
-def forget_garbage() -> None:
+def freeze_gc() -> None:
     """Freezes all current objects before a fork, so that garbage collection does not copy shared pages."""
     gc.freeze()
     gc.enable()

@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import Any
 
 from serving import health
-from serving.host import App
+from serving.http_server import App
 from serving.protocol import mark_authenticated
 
 
@@ -21,7 +21,7 @@ def own_process_only(app: App) -> App:
             mark_authenticated(scope)
             await app(scope, receive, send)
         else:
-            await health.answer(send, 401, "Unauthorized")
+            await health.send_response(send, 401, "Unauthorized")
 
     return serve
 

@@ -4,10 +4,10 @@ import errno
 import os
 
 from component_base.clock import Clock
-from serving.host import HttpServer, small_app
-from solo import fates
+from serving.http_server import HttpServer, small_app
+from solo import pod_behavior
+from solo.fake_nodes import FakeNodes
 from solo.own_process import own_process_only
-from solo.players import Players
 
 ADDRESS = "127.0.0.1"
 
@@ -15,7 +15,7 @@ ADDRESS = "127.0.0.1"
 class PodPorts:
     """Maps the ports of simulated pods to loopback ports."""
 
-    def __init__(self, players: Players, clock: Clock) -> None:
+    def __init__(self, players: FakeNodes, clock: Clock) -> None:
         self._players = players
         self._clock = clock
         #: The servers of pages, by text.
@@ -25,7 +25,7 @@ class PodPorts:
         """Returns the loopback port that serves a pod IP and port. Raises OSError if nothing listens there."""
         return await self.of(self._players.at(address), port)
 
-    async def of(self, pod: fates.Pod | None, port: int) -> int:
+    async def of(self, pod: pod_behavior.Pod | None, port: int) -> int:
         found = self._players.script(pod).ports.get(port) if pod is not None else None
         if found is None:
             raise ConnectionRefusedError(errno.ECONNREFUSED, os.strerror(errno.ECONNREFUSED))

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 #: With more new results than these, the file is written again.
 FEW = 20
 #: The most files that are kept, of about 15 MB each.
-MOST_FILES = 4
+MAX_FILES = 4
 
 
 class Keeper:
@@ -131,7 +131,7 @@ class Keeper:
             file.write(marshal.dumps((modules, codes, self._result)))
             file.flush()
             os.replace(new, self._path)
-        for old in sorted(os.scandir(directory), key=lambda file: file.stat().st_mtime, reverse=True)[MOST_FILES:]:
+        for old in sorted(os.scandir(directory), key=lambda file: file.stat().st_mtime, reverse=True)[MAX_FILES:]:
             os.unlink(old)
 
 

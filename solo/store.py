@@ -5,20 +5,20 @@ from collections.abc import Iterable
 from typing import Any
 
 from component_base.clock import Clock
-from component_base.http2.host import Http2Host, ServerConnection
+from component_base.http2.host import GrpcServer, ServerConnection
 from component_base.rng import Rng
 from etcd_raft.front.server import StoreLimits, services
-from etcd_raft.ports import AppliedEntry, LeadershipCallback, Member, Waiter, precondition
+from etcd_raft.interfaces import AppliedEntry, LeadershipCallback, Member, Waiter, precondition
 from etcd_raft.store import requests
 from etcd_raft.store.machine import StoreMachine
 from skiff_pb.etcd import rpc_pb2
-from solo.wires import ClusterLoop
+from solo.memory_transport import ClusterLoop
 
 STORE = "store.solo"
 
 
-class OnlyMember:
-    """An `etcd_raft.ports.Node` without other members: it applies each proposal at once."""
+class SingleMember:
+    """An `etcd_raft.interfaces.Node` without other members: it applies each proposal at once."""
 
     cluster_id = 0x50
     member_id = 0x10
@@ -68,11 +68,11 @@ class OnlyMember:
 def fill(machine: StoreMachine, content: Iterable[tuple[bytes, bytes]]) -> None:
     """Puts keys and values into an empty store."""
     puts = [requests.entry(rpc_pb2.PutRequest(key=key, value=value)) for key, value in content]
-    machine.apply([AppliedEntry(index, OnlyMember.term, put) for index, put in enumerate(puts, 1)])
+    machine.apply([AppliedEntry(index, SingleMember.term, put) for index, put in enumerate(puts, 1)])
 
 
-def offer_store(loop: ClusterLoop, clock: Clock, rng: Rng, machine: StoreMachine) -> Http2Host:
+def start_datastore(loop: ClusterLoop, clock: Clock, rng: Rng, machine: StoreMachine) -> GrpcServer:
     """Starts a datastore that this loop reaches at the host `STORE`. The returned server can also listen on ports."""
-    served = Http2Host(services(OnlyMember(machine), machine, clock, rng, StoreLimits()))
+    served = GrpcServer(services(SingleMember(machine), machine, clock, rng, StoreLimits()))
     loop.offer(STORE, lambda: ServerConnection(served))
     return served

@@ -14,7 +14,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 import tests  # noqa: F401 - before what may be compiled
-from component_base.troubles import TROUBLES
+from component_base.error_isolation import UNEXPECTED_ERRORS
 
 settings.register_profile(
     "skiff",
@@ -36,10 +36,10 @@ EXCUSED = ("this host has no", "this runc does not know")
 @pytest.fixture(autouse=True)
 def no_hidden_errors(request: pytest.FixtureRequest) -> Iterator[None]:
     """Services go on after an unexpected error about one object, and so would tests that do not mean it."""
-    before = dict(TROUBLES.counts)
+    before = dict(UNEXPECTED_ERRORS.counts)
     yield
     if "odd_objects" not in request.keywords:
-        assert before == TROUBLES.counts, "the log says which object could not be worked on"
+        assert before == UNEXPECTED_ERRORS.counts, "the log says which object could not be worked on"
 
 
 @pytest.hookimpl(hookwrapper=True)

@@ -12,7 +12,7 @@ import sys
 from pathlib import Path
 from typing import Any, Protocol
 
-from component_base.http2.host import Http2Host
+from component_base.http2.host import GrpcServer
 from component_base.rpc import CallContext, Code, RpcError, RpcService
 from skiff_pb.csi import csi_pb2 as csi
 from skiff_pb.csi import registration_pb2 as registration
@@ -175,14 +175,14 @@ class FolderDriver:
         Path(target).unlink(missing_ok=True)
 
 
-async def serve(driver: FolderDriver, registration_socket: Path) -> list[Http2Host]:
+async def serve(driver: FolderDriver, registration_socket: Path) -> list[GrpcServer]:
     """Registers after the service Node runs, as the sidecar does."""
     hosts = []
     for address, package, name in (
         (driver.endpoint, csi, "Node"),
         (str(registration_socket), registration, "Registration"),
     ):
-        host = Http2Host([RpcService(package.DESCRIPTOR.services_by_name[name], driver)])
+        host = GrpcServer([RpcService(package.DESCRIPTOR.services_by_name[name], driver)])
         host.add_listener(f"unix://{address}")
         await host.start()
         hosts.append(host)

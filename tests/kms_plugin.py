@@ -13,7 +13,7 @@ from pathlib import Path
 
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from component_base.http2.host import Http2Host
+from component_base.http2.host import GrpcServer
 from component_base.rpc import CallContext, Code, RpcError, RpcService
 from skiff_pb.kms import service_pb2 as kms
 
@@ -58,9 +58,9 @@ def _cipher(key_id: str) -> AESGCM:
     return AESGCM(hashlib.sha256(key_id.encode()).digest())
 
 
-async def serve(plugin: Plugin, socket: Path) -> Http2Host:
+async def serve(plugin: Plugin, socket: Path) -> GrpcServer:
     """Returns when the plugin serves; call `stop` to close it."""
-    host = Http2Host([RpcService(_SERVICE, plugin)])
+    host = GrpcServer([RpcService(_SERVICE, plugin)])
     host.add_listener(f"unix://{socket}")
     await host.start()
     return host

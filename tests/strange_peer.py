@@ -13,7 +13,7 @@ from typing import Any
 from google.protobuf.descriptor import MethodDescriptor, ServiceDescriptor
 
 from component_base.http2.channel import Http2Channel
-from component_base.http2.host import Http2Host
+from component_base.http2.host import GrpcServer
 from component_base.rpc import CallContext, Code, RpcError, RpcService, handler_name
 
 MOODS = ("fails", "rambles", "is late", "is cut off before", "is cut off after")
@@ -27,7 +27,7 @@ class StrangePeer:
         self.moods = 0
         self._rng = random.Random(seed)
         self._channel = Http2Channel(f"unix://{target}")
-        self._host = Http2Host([RpcService(service, _Forwarder(service, self)) for service in services])
+        self._host = GrpcServer([RpcService(service, _Forwarder(service, self)) for service in services])
         self._host.add_listener(f"unix://{socket}")
 
     async def start(self) -> None:

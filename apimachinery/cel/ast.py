@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 #: The maximum depth of a tree, as in upstream.
-DEEPEST = 250
+MAX_DEPTH = 250
 
 
 @dataclass(slots=True, eq=False)
@@ -123,7 +123,7 @@ def depth(root: CelNode) -> int:
     while rest:
         node, level = rest.pop()
         # Macros share subtrees: visiting a shared one on every path to it would take exponential time.
-        if levels.get(node, 0) >= level or level > DEEPEST + 1:
+        if levels.get(node, 0) >= level or level > MAX_DEPTH + 1:
             continue
         levels[node] = level
         rest += [(child, level + 1) for child in children(node)]

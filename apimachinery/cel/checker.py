@@ -22,7 +22,7 @@ def check(
     if checker.issues:
         raise CelCompileError(text, checker.issues)
     checker.settle()
-    found = literals.complaints(text, tree)
+    found = literals.validate_literals(text, tree)
     if found:
         raise CelCompileError(text, found)
     return tree.type

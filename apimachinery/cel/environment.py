@@ -4,10 +4,10 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import Any
 
-from apimachinery.cel.ast import DEEPEST, CelNode
+from apimachinery.cel.ast import MAX_DEPTH, CelNode
 from apimachinery.cel.checker import check
-from apimachinery.cel.errors import CelError, CostExceeded, OutOfBudget
-from apimachinery.cel.lexer import wrong
+from apimachinery.cel.errors import CelError, CostExceededError, OutOfBudgetError
+from apimachinery.cel.lexer import compile_error
 from apimachinery.cel.library import Functions, Library, Overload
 from apimachinery.cel.parser import parse
 from apimachinery.cel.plan import BUDGET, Frame, Planner
@@ -19,7 +19,7 @@ PER_CALL_LIMIT = 1_000_000
 PER_REQUEST_BUDGET = 10_000_000
 #: The cost limit of all match conditions of one webhook or policy.
 MATCH_CONDITIONS_BUDGET = 2_500_000
-_TOO_DEEP = f"expression recursion limit exceeded: {DEEPEST}"
+_TOO_DEEP = f"expression recursion limit exceeded: {MAX_DEPTH}"
 
 
 class Budget:
@@ -31,10 +31,10 @@ class Budget:
         self.remaining = remaining
 
     def charge(self, cost: int) -> None:
-        """Deducts a cost. Raises OutOfBudget if the budget is exhausted; evaluate nothing more with it then."""
+        """Deducts a cost. Raises OutOfBudgetError if the budget is exhausted; evaluate nothing more with it then."""
         self.remaining -= cost
         if self.remaining < 0:
-            raise OutOfBudget
+            raise OutOfBudgetError
 
 
 class Environment:
@@ -61,7 +61,7 @@ class Environment:
         try:
             return Program(text, tree)
         except RecursionError:
-            raise wrong(text, -1, _TOO_DEEP) from None
+            raise compile_error(text, -1, _TOO_DEEP) from None
 
     def checked(self, text: str) -> CelNode:
         """Parses and type-checks an expression, and returns its typed syntax tree."""
@@ -69,7 +69,7 @@ class Environment:
         try:
             check(text, tree, self.variables, self._functions, self.provider)
         except RecursionError:
-            raise wrong(text, -1, _TOO_DEEP) from None
+            raise compile_error(text, -1, _TOO_DEEP) from None
         return tree
 
 
@@ -92,7 +92,7 @@ class Program:
     def run(self, bindings: Mapping[str, Any], budget: Budget | None = None) -> Any:
         """Evaluates the expression and returns its result.
 
-        Raises CelError, including `CostExceeded` and `OutOfBudget`. Failures are charged to the budget, too.
+        Raises CelError, including `CostExceededError` and `OutOfBudgetError`. Failures are charged to the budget, too.
         """
         return self.evaluate(bindings, budget)[0]
 
@@ -102,7 +102,7 @@ class Program:
         try:
             value = self._run(frame)
             if frame[BUDGET] < 0:
-                raise CostExceeded
+                raise CostExceededError
         except RecursionError:
             raise CelError("expression recursion limit exceeded") from None
         except (TypeError, AttributeError, ValueError, OverflowError, MemoryError) as error:
@@ -116,10 +116,10 @@ class Program:
 
 @lru_cache(maxsize=64)
 def _functions(more: tuple[Library, ...]) -> Functions:
-    from apimachinery.cel.libraries import everywhere
+    from apimachinery.cel.libraries import base_libraries
 
     functions: dict[str, list[Overload]] = {}
-    for library in (*everywhere.LIBRARIES, *more):
+    for library in (*base_libraries.LIBRARIES, *more):
         for overload in library.overloads:
             functions.setdefault(overload.function, []).append(overload)
     return functions

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 _WIDEST_SNIPPET = 16_384
-_MOST = 100
+_MAX_ISSUES = 100
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,9 +33,9 @@ class CelCompileError(Exception):
 
     def __init__(self, text: str, issues: list[Issue]) -> None:
         ordered = sorted(issues, key=lambda issue: (issue.line, issue.column))
-        shown = [issue.render(text) for issue in ordered[:_MOST]]
-        if len(ordered) > _MOST:
-            shown.append(f"{len(ordered) - _MOST} more errors were truncated")
+        shown = [issue.render(text) for issue in ordered[:_MAX_ISSUES]]
+        if len(ordered) > _MAX_ISSUES:
+            shown.append(f"{len(ordered) - _MAX_ISSUES} more errors were truncated")
         super().__init__("\n".join(shown))
 
 
@@ -43,14 +43,14 @@ class CelError(Exception):
     """The evaluation failed. The text is cel-go's ("no such key: x")."""
 
 
-class CostExceeded(CelError):
+class CostExceededError(CelError):
     """One evaluation exceeded its cost limit."""
 
     def __init__(self) -> None:
         super().__init__("operation cancelled: actual cost limit exceeded")
 
 
-class OutOfBudget(CostExceeded):
+class OutOfBudgetError(CostExceededError):
     """Evaluations that share a budget have exceeded it together; the caller should evaluate nothing more."""
 
     def __init__(self) -> None:

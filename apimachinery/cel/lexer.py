@@ -56,19 +56,19 @@ def issue(text: str, offset: int, message: str) -> Issue:
     return Issue(before + 1, offset - (text.rfind("\n", 0, offset) + 1), message)
 
 
-def wrong(text: str, offset: int, message: str) -> CelCompileError:
+def compile_error(text: str, offset: int, message: str) -> CelCompileError:
     return CelCompileError(text, [issue(text, offset, message)])
 
 
 def tokens(text: str) -> list[Token]:
     """Tokenizes an expression; the last token marks the end of input. Raises CelCompileError."""
     if len(text) > LIMIT:
-        raise wrong(text, -1, f"expression code point size exceeds limit: size: {len(text)}, limit {LIMIT}")
+        raise compile_error(text, -1, f"expression code point size exceeds limit: size: {len(text)}, limit {LIMIT}")
     found, offset = [], 0
     while offset < len(text):
         match = _TOKEN.match(text, offset)
         if match is None:
-            raise wrong(text, offset, f"Syntax error: token recognition error at: '{text[offset]}'")
+            raise compile_error(text, offset, f"Syntax error: token recognition error at: '{text[offset]}'")
         kind, end = match.lastgroup or "", match.end()
         if kind == "text":
             opening = match[0]
@@ -78,7 +78,7 @@ def tokens(text: str) -> list[Token]:
             assert body is not None
             if not text.startswith(quote, body.end()):
                 rest = text[offset : body.end() + 1]
-                raise wrong(text, offset, f"Syntax error: token recognition error at: '{rest}'")
+                raise compile_error(text, offset, f"Syntax error: token recognition error at: '{rest}'")
             end = body.end() + len(quote)
             kind = "bytes" if match[0][0] in "bB" else "string"
         if kind != "space":

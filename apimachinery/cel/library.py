@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 from apimachinery.cel import types
 from apimachinery.cel.errors import no_such_overload
 from apimachinery.cel.types import CelKind, Type
-from apimachinery.cel.values import PLAIN, Opaque, Optional, Typed, type_name
+from apimachinery.cel.values import PLAIN, Opaque, Optional, TypedObject, type_name
 
 #: Arguments and result -> cost.
 Cost = Callable[[tuple[Any, ...], Any], int]
@@ -128,7 +128,7 @@ def accepts(wanted: Type, given: type) -> bool:
         return given is Optional
     if issubclass(given, Opaque):
         return bool(given.cel_type.name == wanted.name)
-    return kind is CelKind.STRUCT and (given is Typed or issubclass(given, Mapping))
+    return kind is CelKind.STRUCT and (given is TypedObject or issubclass(given, Mapping))
 
 
 def dispatcher(name: str, overloads: Iterable[Overload]) -> Callable[..., tuple[Callable[..., Any], int | Cost]]:

@@ -5,14 +5,14 @@ from collections.abc import Callable
 from apimachinery.cel.ast import Call, CelNode, ListNode, Literal, MapNode, children
 from apimachinery.cel.errors import Issue
 from apimachinery.cel.lexer import issue
-from apimachinery.cel.moments import parse_duration, parse_timestamp
+from apimachinery.cel.time_values import parse_duration, parse_timestamp
 from apimachinery.cel.types import Type
 
 #: Only the arguments of `format` may have different types.
 _EXEMPT = "format"
 
 
-def complaints(text: str, tree: CelNode) -> list[Issue]:
+def validate_literals(text: str, tree: CelNode) -> list[Issue]:
     """Returns issues for invalid literal arguments and mixed-type list or map literals in a checked tree."""
     found: dict[tuple[int, str], Issue] = {}
 
@@ -51,9 +51,9 @@ def _argument(node: Call, complain: Callable[[CelNode, str], None]) -> None:
 
 
 def _is_pattern(text: str) -> bool:
-    from apimachinery.cel.regex import complaint
+    from apimachinery.cel.regex import pattern_error
 
-    return not complaint(text)
+    return not pattern_error(text)
 
 
 _CHECKS: dict[str, Callable[[str], bool]] = {

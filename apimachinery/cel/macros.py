@@ -35,7 +35,7 @@ def expand(
     if binds and function == "bind" and isinstance(target, Ident) and target.name == "cel" and len(args) == 3:
         if not isinstance(args[0], Ident):
             raise MacroError(target.offset, "cel.bind() variable names must be simple identifiers")
-        return _without_turns(offset, args[0].name, args[1], Ident(offset, args[0].name), args[2])
+        return _bind_variable(offset, args[0].name, args[1], Ident(offset, args[0].name), args[2])
     macro, counts = _MACROS.get(function, (None, ()))
     return macro(offset, target, args) if macro is not None and len(args) in counts else None
 
@@ -128,7 +128,7 @@ def _transform_entry(offset: int, target: CelNode, args: list[CelNode], *key: Ce
     return _collect(offset, target, _two(args), predicate, step, MapNode(offset, []))
 
 
-def _without_turns(offset: int, name: str, value: CelNode, accu: CelNode, result: CelNode) -> CelNode:
+def _bind_variable(offset: int, name: str, value: CelNode, accu: CelNode, result: CelNode) -> CelNode:
     """The `result`, in which `name` stands for the value."""
     return Comprehension(offset, ListNode(offset, []), "#unused", "", name, value, Literal(offset, False), accu, result)
 
@@ -139,7 +139,7 @@ def _bound(offset: int, target: CelNode, args: list[CelNode], macro: str) -> Cel
         raise MacroError(args[0].offset, f"{macro}() variable name must be a simple identifier")
     name = args[0].name
     value = Call(offset, "value", target, [])
-    return _without_turns(offset, name, value, Ident(offset, name), args[1])
+    return _bind_variable(offset, name, value, Ident(offset, name), args[1])
 
 
 def _when_present(offset: int, target: CelNode, then: CelNode) -> CelNode:
@@ -158,7 +158,7 @@ def _sort_by(offset: int, target: CelNode, args: list[CelNode]) -> CelNode:
         what = "sortBy can only be applied to a list, identifier, comprehension, call or select expression"
         raise MacroError(target.offset, what)
     call = Call(offset, "@sortByAssociatedKeys", values, [_map(offset, values, args)])
-    return _without_turns(offset, values.name, target, values, call)
+    return _bind_variable(offset, values.name, target, values, call)
 
 
 #: With the numbers of arguments that each takes.

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import NoReturn
 
 from apimachinery.cel import ast, macros
-from apimachinery.cel.lexer import END, Token, bytes_value, string_value, tokens, wrong
+from apimachinery.cel.lexer import END, Token, bytes_value, compile_error, string_value, tokens
 from apimachinery.cel.values import INT_MAX, INT_MIN, UINT_MAX, UInt
 
 RESERVED = frozenset(
@@ -14,16 +14,16 @@ RESERVED = frozenset(
     )
 )  # fmt: skip
 #: operator -> its precedence
-_BINDS = {
+_PRECEDENCE = {
     "||": 1, "&&": 2, "<": 3, "<=": 3, ">": 3, ">=": 3, "==": 3, "!=": 3, "in": 3, "+": 4, "-": 4, "*": 5, "/": 5,
     "%": 5,
 }  # fmt: skip
-_FUNCTIONS = {sign: "@in" if sign == "in" else f"_{sign}_" for sign in _BINDS}
+_FUNCTIONS = {sign: "@in" if sign == "in" else f"_{sign}_" for sign in _PRECEDENCE}
 _WORDS = {"true": True, "false": False, "null": None}
 _OPERAND = (
     "{'[', '{', '(', '.', '-', '!', 'true', 'false', 'null', NUM_FLOAT, NUM_INT, NUM_UINT, STRING, BYTES, IDENTIFIER}"
 )
-_TOO_DEEP = f"expression recursion limit exceeded: {ast.DEEPEST}"
+_TOO_DEEP = f"expression recursion limit exceeded: {ast.MAX_DEPTH}"
 
 
 def parse(text: str, binds: bool = False) -> ast.CelNode:
@@ -31,11 +31,11 @@ def parse(text: str, binds: bool = False) -> ast.CelNode:
     try:
         tree = _Parser(text, binds).parse()
     except RecursionError:
-        raise wrong(text, -1, _TOO_DEEP) from None
+        raise compile_error(text, -1, _TOO_DEEP) from None
     except macros.MacroError as error:
-        raise wrong(text, error.offset, error.message) from None
-    if ast.depth(tree) > ast.DEEPEST:
-        raise wrong(text, -1, _TOO_DEEP)
+        raise compile_error(text, error.offset, error.message) from None
+    if ast.depth(tree) > ast.MAX_DEPTH:
+        raise compile_error(text, -1, _TOO_DEEP)
     return tree
 
 
@@ -59,7 +59,7 @@ class _Parser:
         return self._tokens[self._at]
 
     def _fail(self, sentence: str) -> NoReturn:
-        raise wrong(self._text, self._next.offset, f"Syntax error: {sentence}")
+        raise compile_error(self._text, self._next.offset, f"Syntax error: {sentence}")
 
     def _mismatched(self, expected: str) -> NoReturn:
         self._fail(f"mismatched input '{self._next.text}' expecting {expected}")
@@ -81,8 +81,8 @@ class _Parser:
 
     def _expression(self) -> ast.CelNode:
         self._nested += 1
-        if self._nested > ast.DEEPEST:
-            raise wrong(self._text, -1, _TOO_DEEP)
+        if self._nested > ast.MAX_DEPTH:
+            raise compile_error(self._text, -1, _TOO_DEEP)
         tree = self._binary(1)
         mark = self._next
         if self._take("?"):
@@ -96,7 +96,7 @@ class _Parser:
         left = self._operand()
         while True:
             token = self._next
-            binds = _BINDS.get(token.text, 0) if token.kind in {"mark", "name"} else 0
+            binds = _PRECEDENCE.get(token.text, 0) if token.kind in {"mark", "name"} else 0
             if binds < least or binds == 0:
                 return left
             if binds <= 2:
@@ -159,11 +159,11 @@ class _Parser:
             try:
                 return ast.Literal(offset, string_value(token) if token.kind == "string" else bytes_value(token))
             except ValueError as error:
-                raise wrong(self._text, offset, str(error)) from None
+                raise compile_error(self._text, offset, str(error)) from None
         if token.kind == "float":
             value = float(sign + text)
             if value in {float("inf"), float("-inf")}:
-                raise wrong(self._text, offset, "invalid double literal")
+                raise compile_error(self._text, offset, "invalid double literal")
             return ast.Literal(offset, value)
         digits = text[:-1] if token.kind == "uint" else text
         # Python refuses to parse thousands of digits; such a number is out of range anyway.
@@ -171,12 +171,12 @@ class _Parser:
         number = int(digits, 16) if digits.startswith("0x") else UINT_MAX + 1 if is_huge else int(digits)
         if token.kind == "uint":
             if number > UINT_MAX:
-                raise wrong(self._text, offset, "invalid uint literal")
+                raise compile_error(self._text, offset, "invalid uint literal")
             return ast.Literal(offset, UInt(number))
         if sign:
             number = -number
         if not INT_MIN <= number <= INT_MAX:
-            raise wrong(self._text, offset, "invalid int literal")
+            raise compile_error(self._text, offset, "invalid int literal")
         return ast.Literal(offset, number)
 
     def _named(self, dot: str = "") -> ast.CelNode:
@@ -191,7 +191,7 @@ class _Parser:
         if opening.text == "{" and opening.kind == "mark":
             return ast.StructNode(self._expect("{").offset, dot + token.text, self._entries(fields=True))
         if token.text in RESERVED:
-            raise wrong(self._text, token.offset, f"reserved identifier: {token.text}")
+            raise compile_error(self._text, token.offset, f"reserved identifier: {token.text}")
         if self._take("("):
             args = self._arguments()
             expanded = macros.expand(opening.offset, dot + token.text, None, args)
@@ -226,7 +226,7 @@ class _Parser:
             self._mismatched("IDENTIFIER")
         self._at += 1
         if token.kind == "quoted":
-            raise wrong(self._text, token.offset, "unsupported syntax: '`'")
+            raise compile_error(self._text, token.offset, "unsupported syntax: '`'")
         opening = self._next
         if not optional and self._take("("):
             args = self._arguments()
@@ -274,7 +274,7 @@ class _Parser:
     def _field(self) -> ast.CelNode:
         token = self._next
         if token.kind == "quoted":
-            raise wrong(self._text, token.offset, "unsupported syntax: '`'")
+            raise compile_error(self._text, token.offset, "unsupported syntax: '`'")
         if token.kind != "name":
             self._mismatched("IDENTIFIER")
         self._at += 1

@@ -9,10 +9,10 @@ from collections.abc import Callable
 from typing import Any
 
 from apimachinery.cel import ast, values
-from apimachinery.cel.errors import CelError, CostExceeded, no_such_overload
+from apimachinery.cel.errors import CelError, CostExceededError, no_such_overload
 from apimachinery.cel.library import dispatcher
 from apimachinery.cel.types import TYPE_NAMES, CelKind
-from apimachinery.cel.values import MISSING, NONE, Optional, Typed, UInt, equal, find, size_of
+from apimachinery.cel.values import MISSING, NONE, Optional, TypedObject, UInt, equal, find, size_of
 
 Frame = list[Any]
 Run = Callable[[Frame], Any]
@@ -29,7 +29,7 @@ _FIXED_SIZE = frozenset(
 def spend(frame: Frame, cost: int) -> None:
     frame[BUDGET] -= cost
     if frame[BUDGET] < 0:
-        raise CostExceeded
+        raise CostExceededError
 
 
 class Planner:
@@ -153,16 +153,16 @@ class Planner:
                     return stop
                 if type(one) is not bool:
                     failed = no_such_overload()
-            except CostExceeded:
+            except CostExceededError:
                 raise
             except CelError as error:
                 failed = error
             frame[0] -= more
             if frame[0] < 0:
-                raise CostExceeded
+                raise CostExceededError
             try:
                 other = right(frame)
-            except CostExceeded:
+            except CostExceededError:
                 raise
             except CelError:
                 if failed is not None:
@@ -281,9 +281,9 @@ class Planner:
         parts = [(entry.key, *self.plan(entry.value), entry.optional) for entry in node.entries]
         runs = [(str(getattr(key, "value", "")), run, optional) for key, run, _, optional in parts]
 
-        def build(frame: Frame) -> Typed:
+        def build(frame: Frame) -> TypedObject:
             given = {key: _given(key, run(frame), optional=optional) for key, run, optional in runs}
-            return Typed(name, {key: value for key, value in given.items() if value is not MISSING})
+            return TypedObject(name, {key: value for key, value in given.items() if value is not MISSING})
 
         return build, sum(cost for _, _, cost, _ in parts) + STRUCT_COST
 
@@ -292,7 +292,7 @@ class Planner:
         return self.slots - 1
 
     def _loop(self, node: ast.Comprehension) -> Planned:
-        from apimachinery.cel import loops
+        from apimachinery.cel import comprehensions
 
         over, cost = self.plan(node.over)
         init, more = self.plan(node.init)
@@ -300,8 +300,8 @@ class Planner:
         second = self._new_slot() if node.second else 0
         inner = {node.first: first, **({node.second: second} if node.second else {})}
         self._scopes += [{node.accu: accu}, inner]
-        places = loops.Places(first, second, accu)
-        loop = loops.plan(self, node, places, over, init)
+        places = comprehensions.LoopSlots(first, second, accu)
+        loop = comprehensions.plan(self, node, places, over, init)
         self._scopes.pop()
         result, last = self.plan(node.result)
         self._scopes.pop()

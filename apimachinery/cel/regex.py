@@ -13,9 +13,9 @@ from component_base.free_memory import empty_at_rest
 #: How many bytes a pattern may use, mostly for states that it remembers while it searches. Few need the larger number,
 #: so few of those are kept: all together take at most 64 MB each.
 _USUAL_BYTES, _MOST_BYTES = 256 << 10, 8 << 20
-_KEPT = 64 << 20
+_CACHE_BYTES = 64 << 20
 #: RE2 needs seconds to refuse much longer patterns.
-_LONGEST = 16 << 10
+_MAX_PATTERN_LENGTH = 16 << 10
 _TOO_LARGE = "pattern too large"
 #: A single byte in RE2, even of a longer character. Go's regexp does not have it.
 _BYTE = re.compile(r"(?<!\\)(?:\\\\)*\\C")
@@ -23,19 +23,19 @@ _BYTE = re.compile(r"(?<!\\)(?:\\\\)*\\C")
 
 def compiled(pattern: str) -> Any:
     """Compiles a regular expression with RE2, with caching. Raises CelError."""
-    if len(pattern) > _LONGEST:
+    if len(pattern) > _MAX_PATTERN_LENGTH:
         raise CelError("error parsing regexp: expression too large")
     usual = _usual(pattern)
     return _large(pattern) if usual is None else usual
 
 
-@lru_cache(maxsize=_KEPT // _USUAL_BYTES)
+@lru_cache(maxsize=_CACHE_BYTES // _USUAL_BYTES)
 def _usual(pattern: str) -> Any:
     """None if the pattern needs more memory."""
     return _compile(pattern, _USUAL_BYTES)
 
 
-@lru_cache(maxsize=_KEPT // _MOST_BYTES)
+@lru_cache(maxsize=_CACHE_BYTES // _MOST_BYTES)
 def _large(pattern: str) -> Any:
     return _compile(pattern, _MOST_BYTES)
 
@@ -64,7 +64,7 @@ def _compile(pattern: str, most_bytes: int) -> Any:
         re2.purge()  # It would keep the last 128 patterns, too.
 
 
-def complaint(pattern: str) -> str:
+def pattern_error(pattern: str) -> str:
     """Returns the compile error of a regular expression, or "" if it is valid."""
     try:
         compiled(pattern)

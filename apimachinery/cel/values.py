@@ -65,7 +65,7 @@ PLAIN: dict[type, Type] = {
 }
 
 
-class Typed(dict[str, Any]):
+class TypedObject(dict[str, Any]):
     """An object of a declared type that an expression has created."""
 
     __slots__ = ("name",)
@@ -75,7 +75,7 @@ class Typed(dict[str, Any]):
         self.name = name
 
 
-class Nullable(dict[str, Any]):
+class NullableObject(dict[str, Any]):
     """An object whose fields may be null. These read as absent, but count for its size, and so in comparisons."""
 
     __slots__ = ()
@@ -125,7 +125,7 @@ def type_of(value: Any) -> Type:
         return found
     if isinstance(value, Opaque):
         return value.cel_type
-    if isinstance(value, Typed):
+    if isinstance(value, TypedObject):
         return types.struct(value.name)
     if isinstance(value, list):
         return PLAIN[list]
@@ -215,7 +215,7 @@ def member(holder: Any, key: Any) -> Any:
     """Evaluates `holder.key` or `holder[key]`. Raises CelError if the key or index is absent."""
     if isinstance(holder, Optional):
         return optional_member(holder, key)
-    found = look(holder, key)
+    found = lookup(holder, key)
     if found is MISSING:
         if isinstance(holder, list):
             raise CelError(f"index out of bounds: {shown(key)}")
@@ -229,7 +229,7 @@ def optional_member(holder: Any, key: Any) -> Any:
         if not holder.present:
             return NONE
         holder = holder.value
-    found = look(holder, key)
+    found = lookup(holder, key)
     return NONE if found is MISSING else Optional(found)
 
 
@@ -239,10 +239,10 @@ def present(holder: Any, key: str) -> bool:
         if not holder.present:
             return False
         holder = holder.value
-    return look(holder, key) is not MISSING
+    return lookup(holder, key) is not MISSING
 
 
-def look(holder: Any, key: Any) -> Any:
+def lookup(holder: Any, key: Any) -> Any:
     """Returns a list element or map value, or MISSING. Only lists check the type of the key."""
     if isinstance(holder, list):
         index = _index(key)

@@ -7,16 +7,16 @@ from typing import Any
 from msgspec import structs
 
 from apimachinery import Obj
-from apimachinery.alike import same
+from apimachinery.content_cache import same
 from apimachinery.decode import parse, typed
 from apimachinery.errors import StatusError, apply_conflict, bad_request
-from apimachinery.patch import fieldset, granular, last_applied, managed, type_check
+from apimachinery.patch import fieldset, last_applied, managed_fields, structured_merge, type_check
 from apimachinery.patch.fieldset import Node as Fields
-from apimachinery.patch.managed import Managers, Owned
+from apimachinery.patch.managed_fields import ManagedFieldSet, Managers
 from apimachinery.patch.strategic import whole_numbers
 from apimachinery.resources import ResourceInfo
-from apimachinery.schema.json_body import SyntaxProblem
-from apimachinery.schema.nodes import DecodeError, Field, Findings, json_word
+from apimachinery.schema.json_body import BodySyntaxError
+from apimachinery.schema.nodes import DecodeError, DecodeReport, Field, json_type_name
 
 _BEFORE = "before-first-apply"
 
@@ -26,7 +26,7 @@ def _parse(data: bytes) -> tuple[Any, list[str]]:
     if data[:1] == b"{":
         try:
             config, duplicates = parse(data, "application/json")
-        except SyntaxProblem:
+        except BodySyntaxError:
             duplicates = [""]
         if not duplicates:
             return config, duplicates
@@ -37,12 +37,12 @@ def decode(info: ResourceInfo, data: bytes) -> tuple[dict[str, Any], list[str]]:
     """Parses a YAML or JSON apply configuration; returns it and its duplicate fields. Raises StatusError 400."""
     try:
         config, duplicates = _parse(data)
-    except SyntaxProblem as error:
+    except BodySyntaxError as error:
         raise bad_request(f"error decoding YAML: {error}") from None
     if config is None:
         config = {}
     if not isinstance(config, dict):
-        wrong = f"cannot unmarshal {json_word(config)} into Go value of type map[string]interface {{}}"
+        wrong = f"cannot unmarshal {json_type_name(config)} into Go value of type map[string]interface {{}}"
         raise bad_request(f"error decoding YAML: error unmarshaling JSON: while decoding JSON: json: {wrong}")
     version, kind = (one if isinstance(one, str) else "" for one in (config.get("apiVersion"), config.get("kind")))
     if (version, kind) != (info.api_version, info.kind):
@@ -76,30 +76,39 @@ def apply(
     `live` is None if the object is created. Raises StatusError 409, which names every field that another manager owns
     with another value, unless `force` takes these over. The caller applies defaults afterwards.
     """
-    info, root = _converting_kept(info), managed.root(info)
-    current = managed.bare(live) if live is not None else {"apiVersion": info.api_version, "kind": info.kind}
-    managers = managed.in_reach(info, _managers(info, live, current, root, now, subresource))
+    info, root = _converting_kept(info), managed_fields.root(info)
+    current = (
+        managed_fields.without_managed_fields(live)
+        if live is not None
+        else {"apiVersion": info.api_version, "kind": info.kind}
+    )
+    managers = managed_fields.served_managers(info, _managers(info, live, current, root, now, subresource))
     entries = _metadata(config).get("managedFields")
     if entries is not None and _are_managers(info, entries):
         raise bad_request("metadata.managedFields must be nil")
     if not isinstance(metadata := config.get("metadata"), dict | None):
-        raise _failed(info, config, type_check.complaints({"metadata": metadata}, root))
+        raise _failed(info, config, type_check.schema_errors({"metadata": metadata}, root))
     desired = _typed(info, config, root)
     # A client that sets a field to an empty value owns it, although the object does not contain the field.
-    stated = granular.to_fields(config, root)
-    sent_metadata = {name: item for name, item in _metadata(config).items() if name not in managed.IDENTITY}
-    desired = granular.as_stated(desired, {**config, "metadata": sent_metadata}, root)
-    applier, ignored = managed.manager_of(manager, managed.APPLY, info, subresource), managed.ignored(info, subresource)
+    stated = structured_merge.to_fields(config, root)
+    sent_metadata = {name: item for name, item in _metadata(config).items() if name not in managed_fields.IDENTITY}
+    desired = structured_merge.with_markers(desired, {**config, "metadata": sent_metadata}, root)
+    applier, ignored = (
+        managed_fields.manager_of(manager, managed_fields.APPLY, info, subresource),
+        managed_fields.ignored(info, subresource),
+    )
     last = managers.get(applier)
-    applier_entry = Owned(fieldset.without_prefixes(stated, ignored), info.api_version, last.time if last else "")
-    managers, fields = {**managers, applier: applier_entry}, managed.strip(applier_entry.fields)
+    applier_entry = ManagedFieldSet(
+        fieldset.without_prefixes(stated, ignored), info.api_version, last.time if last else ""
+    )
+    managers, fields = {**managers, applier: applier_entry}, managed_fields.strip(applier_entry.fields)
     try:
-        merged: dict[str, Any] = granular.merge(current, desired, root)
+        merged: dict[str, Any] = structured_merge.merge(current, desired, root)
         if last is not None and (last.api_version, last.fields) != (applier_entry.api_version, fields):
             merged = _pruned(info, merged, last, managers)
-        before = managed.empty_object(root) if live is None else current
-        found = managed.compared(info, managers, before, merged, ignored)
-        managers, conflicts = managed.take(managers, found, without=applier)
+        before = managed_fields.empty_object(root) if live is None else current
+        found = managed_fields.compared(info, managers, before, merged, ignored)
+        managers, conflicts = managed_fields.take_ownership(managers, found, without=applier)
         if conflicts and not force and manager == last_applied.KUBECTL:
             # Not those between kubectl's server-side apply and its own earlier client-side apply.
             earlier = last_applied.owned(current, info.api_version, root)
@@ -107,26 +116,28 @@ def apply(
             conflicts = {one: structs.replace(conflicts[one], fields=fields) for one, fields in rest.items() if fields}
         if conflicts and not force:
             raise _conflict(conflicts)
-    except granular.KeyMissing as error:
+    except structured_merge.MissingKeyError as error:
         raise _failed(info, config, str(error)) from None
     # An empty resourceVersion, uid or the like changes nothing, but gives the entry a time as if something had changed.
-    empties = any(value in _EMPTY for name, value in _metadata(config).items() if name in managed.IDENTITY)
+    empties = any(value in _EMPTY for name, value in _metadata(config).items() if name in managed_fields.IDENTITY)
     is_changed = live is None or empties or not same(merged, current)
     if fields:
-        managers[applier] = Owned(fields, applier_entry.api_version, now if is_changed else applier_entry.time)
+        managers[applier] = ManagedFieldSet(
+            fields, applier_entry.api_version, now if is_changed else applier_entry.time
+        )
     else:
         del managers[applier]
-    result = granular.as_kept(merged)
+    result = structured_merge.without_markers(merged)
     result = result | {"metadata": dict(result.get("metadata") or {})}
-    managed.store(result, managers, _metadata(live or {}).get("managedFields"))
+    managed_fields.store(result, managers, _metadata(live or {}).get("managedFields"))
     return last_applied.synced(result, config) if manager == last_applied.KUBECTL else result
 
 
 def _converting_kept(info: ResourceInfo) -> ResourceInfo:
-    """The same resource, whose conversions take objects with the marks of `as_stated`, too."""
+    """The same resource, whose conversions take objects with the marks of `with_markers`, too."""
 
     def plain(convert: Callable[[Obj], Obj]) -> Callable[[Obj], Obj]:
-        return lambda obj: convert(granular.as_kept(obj))
+        return lambda obj: convert(structured_merge.without_markers(obj))
 
     conversions = {version: plain(convert) for version, convert in info.strategy.conversions.items()}
     return replace(info, strategy=replace(info.strategy, conversions=conversions)) if conversions else info
@@ -134,7 +145,7 @@ def _converting_kept(info: ResourceInfo) -> ResourceInfo:
 
 def _typed(info: ResourceInfo, config: dict[str, Any], root: Field) -> dict[str, Any]:
     """The configuration in canonical form. Unknown fields are an error here, not a warning."""
-    if wrong := type_check.complaints(config, root):
+    if wrong := type_check.schema_errors(config, root):
         raise _failed(info, config, wrong)
     try:
         decoded = typed(info, config, partial=True)
@@ -173,22 +184,24 @@ def _managers(
     """The object's managers; if it has none, its fields get an artificial one."""
     if live is None:
         return {}
-    managers = managed.read((live.get("metadata") or {}).get("managedFields"), trusted=True)
+    managers = managed_fields.read((live.get("metadata") or {}).get("managedFields"), trusted=True)
     if managers:
         return managers
-    before = managed.manager_of(_BEFORE, managed.UPDATE, info, subresource)
+    before = managed_fields.manager_of(_BEFORE, managed_fields.UPDATE, info, subresource)
     try:
-        found = granular.compare(managed.empty_object(root), current, root).without(managed.ignored(info, subresource))
-    except granular.KeyMissing as error:
-        wrong = type_check.complaints(current, root, unique=False) or error
+        found = structured_merge.compare(managed_fields.empty_object(root), current, root).without(
+            managed_fields.ignored(info, subresource)
+        )
+    except structured_merge.MissingKeyError as error:
+        wrong = type_check.schema_errors(current, root, unique=False) or error
         raise bad_request(
             "failed to create manager for existing fields: "
             f"failed to convert new object ({_named(info, current)}) to smd typed: {wrong}"
         ) from None
-    return managed.record({}, found, before, info.api_version, now)
+    return managed_fields.record({}, found, before, info.api_version, now)
 
 
-def _pruned(info: ResourceInfo, merged: dict[str, Any], last: Owned, managers: Managers) -> dict[str, Any]:
+def _pruned(info: ResourceInfo, merged: dict[str, Any], last: ManagedFieldSet, managers: Managers) -> dict[str, Any]:
     """Removes fields that this manager applied before, no longer applies, and that no other manager owns.
 
     Considers every API version in which the object was written, starting with the version of `last`.
@@ -196,25 +209,31 @@ def _pruned(info: ResourceInfo, merged: dict[str, Any], last: Owned, managers: M
     owned: dict[str, Fields] = {last.api_version: {}}
     for one in managers.values():
         owned[one.api_version] = fieldset.union(owned.get(one.api_version, {}), one.fields)
-    if not fieldset.difference(managed.strip(last.fields), owned[last.api_version]):
+    if not fieldset.difference(managed_fields.strip(last.fields), owned[last.api_version]):
         return merged
 
     def named(obj: dict[str, Any], root: Field) -> Fields:
-        return granular.with_named_fields(granular.to_fields(obj, root), root)
+        return structured_merge.with_named_fields(structured_merge.to_fields(obj, root), root)
 
-    whole, root = info.convert(merged, last.api_version), managed.root(info, last.api_version)
-    before = granular.with_named_fields(last.fields, root)
-    pruned = granular.remove(whole, before, root)
+    whole, root = info.convert(merged, last.api_version), managed_fields.root(info, last.api_version)
+    before = structured_merge.with_named_fields(last.fields, root)
+    pruned = structured_merge.remove(whole, before, root)
     for version, fields in owned.items():
         if version != pruned["apiVersion"] and info.custom is None:
             # Every object has some fields, such as an autoscaler's maxReplicas: its conversion brings them back.
-            pruned = managed.root(info, pruned["apiVersion"]).node.decode(granular.as_kept(pruned), None, Findings())
-        whole, pruned, there = info.convert(whole, version), info.convert(pruned, version), managed.root(info, version)
-        keep = fieldset.union(named(pruned, there), granular.with_named_fields(fields, there))
-        pruned = granular.remove(whole, fieldset.difference(named(whole, there), keep), there)
+            pruned = managed_fields.root(info, pruned["apiVersion"]).node.decode(
+                structured_merge.without_markers(pruned), None, DecodeReport()
+            )
+        whole, pruned, there = (
+            info.convert(whole, version),
+            info.convert(pruned, version),
+            managed_fields.root(info, version),
+        )
+        keep = fieldset.union(named(pruned, there), structured_merge.with_named_fields(fields, there))
+        pruned = structured_merge.remove(whole, fieldset.difference(named(whole, there), keep), there)
     whole, pruned = (info.convert(one, last.api_version) for one in (merged, pruned))
     gone = fieldset.difference(named(whole, root), named(pruned, root))
-    return info.convert(granular.remove(whole, fieldset.intersection(gone, before), root), info.api_version)
+    return info.convert(structured_merge.remove(whole, fieldset.intersection(gone, before), root), info.api_version)
 
 
 def _conflict(conflicts: Managers) -> StatusError:
@@ -229,7 +248,7 @@ def _conflict(conflicts: Managers) -> StatusError:
         manager, path = found[0]
         return apply_conflict(causes, f"Apply failed with 1 conflict: conflict with {manager}: {path}")
     lines = []
-    for manager in sorted(conflicts, key=managed.order):
+    for manager in sorted(conflicts, key=managed_fields.order):
         lines.append(f"conflicts with {manager}:")
         lines.extend(f"- {path}" for owner, path in found if owner == manager)
     return apply_conflict(causes, f"Apply failed with {len(found)} conflicts: {chr(10).join(lines)}")

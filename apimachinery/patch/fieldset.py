@@ -10,7 +10,7 @@ from typing import Any
 
 import orjson
 
-from apimachinery.alike import content
+from apimachinery.content_cache import content
 
 Node = dict[str, Any]
 Path = tuple[str, ...]

@@ -10,7 +10,7 @@ import orjson
 
 from apimachinery.errors import StatusError, bad_request, from_body
 from apimachinery.patch.merge_patch import parsed
-from apimachinery.schema.nodes import json_word
+from apimachinery.schema.nodes import json_type_name
 
 MAX_OPERATIONS = 10_000
 MAX_COPIED_BYTES = 3 * 1024 * 1024
@@ -25,7 +25,7 @@ class PatchError(ValueError):
         return from_body(422, None)
 
 
-class TestFailed(PatchError):
+class PatchTestFailedError(PatchError):
     """A `test` operation found a different value."""
 
     __test__ = False
@@ -41,7 +41,7 @@ def decode(data: bytes) -> tuple[list[dict[str, Any]], list[str]]:
         if isinstance(operations, list):
             wrong, kind = next(one for one in operations if not isinstance(one, dict)), "handlers.jsonPatchOp"
         raise bad_request(
-            f"error decoding patch: json: cannot unmarshal {json_word(wrong)} into Go value of type {kind}"
+            f"error decoding patch: json: cannot unmarshal {json_type_name(wrong)} into Go value of type {kind}"
         )
     if len(operations) > MAX_OPERATIONS:
         message = f"The allowed maximum operations in a JSON patch is {MAX_OPERATIONS}, got {len(operations)}"
@@ -73,7 +73,7 @@ def apply(doc: Any, operations: list[dict[str, Any]]) -> Any:
             elif name == "test":
                 found = _member(container, key)
                 if found != value or isinstance(found, bool) != isinstance(value, bool):
-                    raise TestFailed(f"testing value {path} failed")
+                    raise PatchTestFailedError(f"testing value {path} failed")
             elif name not in ("add", "copy", "move"):
                 raise PatchError(f"Unexpected kind: {name}")
             elif isinstance(container, list):

@@ -9,7 +9,7 @@ from typing import Any
 import orjson
 
 from apimachinery import fields
-from apimachinery.patch import fieldset, granular, merge_patch, type_check
+from apimachinery.patch import fieldset, merge_patch, structured_merge, type_check
 from apimachinery.patch.fieldset import Node as Fields
 from apimachinery.schema.nodes import Field
 
@@ -29,13 +29,17 @@ def owned(live: dict[str, Any], api_version: str, root: Field) -> Fields:
         last = orjson.loads(_text(live))
     except orjson.JSONDecodeError:
         return {}
-    if not isinstance(last, dict) or last.get("apiVersion") != api_version or type_check.complaints(last, root, False):
+    if (
+        not isinstance(last, dict)
+        or last.get("apiVersion") != api_version
+        or type_check.schema_errors(last, root, False)
+    ):
         return {}
     last = merge_patch.apply({}, last)
     try:
-        found = granular.compare(live, last, root)
-        mine = granular.to_fields(last, root)
-    except granular.KeyMissing:
+        found = structured_merge.compare(live, last, root)
+        mine = structured_merge.to_fields(last, root)
+    except structured_merge.MissingKeyError:
         return {}
     for changed in (found.modified, found.added, found.removed):
         mine = fieldset.difference(mine, changed)

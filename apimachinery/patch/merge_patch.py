@@ -3,14 +3,14 @@
 from typing import Any
 
 from apimachinery.errors import bad_request
-from apimachinery.schema.json_body import SyntaxProblem, duplicates, parse
-from apimachinery.schema.nodes import json_word
+from apimachinery.schema.json_body import BodySyntaxError, duplicates, parse
+from apimachinery.schema.nodes import json_type_name
 
 BAD_PATCH = "Invalid JSON Patch"
 
 
 def no_object(patch: Any) -> str:
-    return f"json: cannot unmarshal {json_word(patch)} into Go value of type map[string]interface {{}}"
+    return f"json: cannot unmarshal {json_type_name(patch)} into Go value of type map[string]interface {{}}"
 
 
 def parsed(data: bytes, prefix: str = "error decoding patch: ") -> tuple[Any, list[str]]:
@@ -18,7 +18,7 @@ def parsed(data: bytes, prefix: str = "error decoding patch: ") -> tuple[Any, li
     try:
         patch = parse(data)
         return patch, duplicates(data, patch)
-    except SyntaxProblem as error:
+    except BodySyntaxError as error:
         raise bad_request(f"{prefix}{error}") from None
 
 

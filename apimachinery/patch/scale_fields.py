@@ -8,8 +8,8 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from apimachinery.patch import fieldset, managed
-from apimachinery.patch.managed import Managers, Owned
+from apimachinery.patch import fieldset, managed_fields
+from apimachinery.patch.managed_fields import ManagedFieldSet, Managers
 from apimachinery.resources import ResourceInfo
 
 _API_VERSION = "autoscaling/v1"
@@ -27,25 +27,25 @@ def _replicas(info: ResourceInfo, api_version: str) -> fieldset.Node:
     return found
 
 
-def seen(info: ResourceInfo, obj: dict[str, Any]) -> list[dict[str, Any]]:
+def to_subresource(info: ResourceInfo, obj: dict[str, Any]) -> list[dict[str, Any]]:
     """The managedFields entries of `obj`'s Scale."""
     owners: Managers = {}
-    for manager, owned in managed.read(obj["metadata"].get("managedFields"), trusted=True).items():
+    for manager, owned in managed_fields.read(obj["metadata"].get("managedFields"), trusted=True).items():
         if fieldset.intersection(owned.fields, _replicas(info, owned.api_version)):
-            owners[manager] = Owned(_REPLICAS, _API_VERSION, owned.time)
-    return managed.write(owners)
+            owners[manager] = ManagedFieldSet(_REPLICAS, _API_VERSION, owned.time)
+    return managed_fields.write(owners)
 
 
-def taken_over(info: ResourceInfo, obj: dict[str, Any], entries: list[dict[str, Any]]) -> None:
+def to_parent(info: ResourceInfo, obj: dict[str, Any], entries: list[dict[str, Any]]) -> None:
     """Copies ownership of the replicas field from a Scale's managedFields `entries` back to `obj`.
 
-    An entry that is unchanged since `seen` still names the Scale's version, unless it was applied. As in upstream, it
-    then counts as a new entry without a time.
+    An entry that is unchanged since `to_subresource` still names the Scale's version, unless it was applied. As in
+    upstream, it then counts as a new entry without a time.
     """
     managers = Managers()
     parent_managers, scale_managers = (
-        managed.read(obj["metadata"].get("managedFields"), trusted=True),
-        managed.read(entries, trusted=True),
+        managed_fields.read(obj["metadata"].get("managedFields"), trusted=True),
+        managed_fields.read(entries, trusted=True),
     )
     for manager, owned in parent_managers.items():
         mine = fieldset.intersection(owned.fields, _replicas(info, owned.api_version))
@@ -55,5 +55,5 @@ def taken_over(info: ResourceInfo, obj: dict[str, Any], entries: list[dict[str, 
             managers[manager] = replace(owned, fields=left)
     for manager, owned in scale_managers.items():
         if fieldset.intersection(owned.fields, _REPLICAS):
-            managers[manager] = Owned(_replicas(info, info.api_version), info.api_version, "")
-    managed.store(obj, managers)
+            managers[manager] = ManagedFieldSet(_replicas(info, info.api_version), info.api_version, "")
+    managed_fields.store(obj, managers)

@@ -7,13 +7,13 @@ from typing import Any
 
 import orjson
 
-from apimachinery.decode import Kinded
+from apimachinery.decode import HasGroupVersionKind
 from apimachinery.errors import bad_request, unsupported_media_type
 from apimachinery.fields import to_json
 from apimachinery.patch.json_patch import PatchError
 from apimachinery.patch.merge_patch import no_object, parsed, without_nulls
 from apimachinery.schema.build import type_of
-from apimachinery.schema.nodes import Field, ListNode, MapNode, ObjectNode, SchemaNode, json_word
+from apimachinery.schema.nodes import Field, ListNode, MapNode, ObjectNode, SchemaNode, json_type_name
 
 _DIRECTIVE = "$patch"
 _RETAIN = "$retainKeys"
@@ -46,7 +46,7 @@ def whole_numbers(value: Any) -> Any:
     return int(value) if isinstance(value, float) and value.is_integer() and abs(value) < _LARGEST else value
 
 
-def apply(doc: dict[str, Any], patch: dict[str, Any], info: Kinded) -> dict[str, Any]:
+def apply(doc: dict[str, Any], patch: dict[str, Any], info: HasGroupVersionKind) -> dict[str, Any]:
     """The patched document; StatusError if the patch is malformed or cannot be merged.
 
     Parts that the patch does not name are shared with `doc`.
@@ -156,12 +156,12 @@ def _merge_ordered_lists(original: dict[str, Any], patch: dict[str, Any], node: 
     for directive in [key for key in patch if key.startswith(_ORDER)]:
         order = patch.pop(directive)
         if not isinstance(order, list):
-            raise bad_request(f"expected a slice, but received a {json_word(order)}")
+            raise bad_request(f"expected a slice, but received a {json_type_name(order)}")
         key = _directive_target(directive, _ORDER, _BAD_ORDER)
         old, new = original.get(key), patch.get(key)
         for value in (old, new):
             if value is not None and not isinstance(value, list):
-                raise bad_request(f"expected a slice, but received a {json_word(value)}")
+                raise bad_request(f"expected a slice, but received a {json_type_name(value)}")
         field = field_of(node, key)
         if new is not None:
             _check_order(new, order, field.merge_key)
@@ -204,7 +204,7 @@ def _key_of(item: Any, merge_key: str) -> Any:
     if not merge_key:
         return item
     if not isinstance(item, dict):
-        raise bad_request(f"expected a map, but received a {json_word(item)}")
+        raise bad_request(f"expected a map, but received a {json_type_name(item)}")
     if merge_key not in item:
         raise bad_request(f"map: {to_json(item)} does not contain declared merge key: {merge_key}")
     return item[merge_key]
@@ -238,7 +238,7 @@ def _merge_list(original: list[Any], patch: list[Any], field: Field, deletes: bo
 
 
 def _check_elements(*lists: list[Any]) -> None:
-    words = [json_word(item) for items in lists for item in items]
+    words = [json_type_name(item) for items in lists for item in items]
     if words[:1] == ["array"]:
         raise PatchError("lists of lists are not supported")
     if len(set(words)) > 1:

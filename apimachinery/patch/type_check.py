@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from apimachinery.fields import to_json
-from apimachinery.patch import fieldset, granular
+from apimachinery.patch import fieldset, structured_merge
 from apimachinery.patch.fieldset import Path
 from apimachinery.schema import nodes
 from apimachinery.schema.nodes import Field
@@ -19,7 +19,7 @@ _DUPLICATE = "duplicate entries"
 _NUMBERS = (nodes.IntegerNode, nodes.NumberNode)
 
 
-class Complaint(NamedTuple):
+class SchemaViolation(NamedTuple):
     path: Path
     text: str
 
@@ -27,7 +27,7 @@ class Complaint(NamedTuple):
         return f"{fieldset.text(self.path)}: {self.text}" if self.path else self.text
 
 
-def complaints(config: Any, typed: Field, unique: bool = True) -> str:
+def schema_errors(config: Any, typed: Field, unique: bool = True) -> str:
     """Returns all schema errors, one per line, or "". Pass `unique=False` for stored objects, whose list keys may
     repeat.
     """
@@ -38,12 +38,12 @@ def complaints(config: Any, typed: Field, unique: bool = True) -> str:
     return "\n  ".join(["errors:", *found]) if len(found) > 1 else "".join(found)
 
 
-def _check(value: Any, typed: Field, path: Path) -> Iterator[Complaint]:
+def _check(value: Any, typed: Field, path: Path) -> Iterator[SchemaViolation]:
     node = typed.node
     if value is None:
         return
     if isinstance(node, _MAPS) and not isinstance(value, dict):
-        yield Complaint(path, f"expected map, got {to_json(value)}")
+        yield SchemaViolation(path, f"expected map, got {to_json(value)}")
     elif isinstance(node, nodes.ObjectNode):
         yield from _check_object(value, node, path)
     elif isinstance(node, nodes.MapNode):
@@ -52,36 +52,36 @@ def _check(value: Any, typed: Field, path: Path) -> Iterator[Complaint]:
     elif isinstance(node, nodes.ListNode):
         yield from _check_list(value, typed, path)
     elif wrong := _scalar(value, node):
-        yield Complaint(path, wrong)
+        yield SchemaViolation(path, wrong)
 
 
-def _check_object(value: Any, node: nodes.ObjectNode, path: Path) -> Iterator[Complaint]:
+def _check_object(value: Any, node: nodes.ObjectNode, path: Path) -> Iterator[SchemaViolation]:
     for name, item in value.items():
         known = node.fields.get(name)
         if known is not None:
             if type(item) is not known.node.exact:
                 yield from _check(item, known, (*path, fieldset.field(name)))
         elif not node.custom and not (name in ("apiVersion", "kind") and not path):
-            yield Complaint((*path, fieldset.field(name)), "field not declared in schema")
+            yield SchemaViolation((*path, fieldset.field(name)), "field not declared in schema")
             return
 
 
-def _check_list(value: Any, typed: Field, path: Path) -> Iterator[Complaint]:
+def _check_list(value: Any, typed: Field, path: Path) -> Iterator[SchemaViolation]:
     if not isinstance(value, list):
-        yield Complaint(path, f"expected list, got {to_json(value)}")
+        yield SchemaViolation(path, f"expected list, got {to_json(value)}")
         return
-    separate, seen = granular.is_list(value, typed), set()
+    separate, seen = structured_merge.is_list(value, typed), set()
     for index, item in enumerate(value):
         step = f"i:{index}"
         if separate:
-            if wrong := granular.no_element(item, typed):
-                yield Complaint(path, f"element {index}: {wrong}")
+            if wrong := structured_merge.element_error(item, typed):
+                yield SchemaViolation(path, f"element {index}: {wrong}")
                 return
-            step = granular.element(item, typed)
+            step = structured_merge.element(item, typed)
             if step in seen:
-                yield Complaint(path, f"{_DUPLICATE} for key {fieldset.text((step,))}")
+                yield SchemaViolation(path, f"{_DUPLICATE} for key {fieldset.text((step,))}")
             seen.add(step)
-        yield from _check(item, granular.item_of(typed), (*path, step))
+        yield from _check(item, structured_merge.item_of(typed), (*path, step))
 
 
 def _scalar(value: Any, node: nodes.SchemaNode) -> str:
@@ -89,7 +89,7 @@ def _scalar(value: Any, node: nodes.SchemaNode) -> str:
         return "" if isinstance(value, str) else f"expected string, got {to_json(value)}"
     if isinstance(node, _NUMBERS):
         fits = isinstance(value, int | float) and not isinstance(value, bool)
-        return "" if fits else f"expected numeric (int or float), got {nodes.json_word(value)}"
+        return "" if fits else f"expected numeric (int or float), got {nodes.json_type_name(value)}"
     if isinstance(node, nodes.BooleanNode):
         return "" if isinstance(value, bool) else f"expected boolean, got {to_json(value)}"
     if node.any_scalar and isinstance(value, dict | list):

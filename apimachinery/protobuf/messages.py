@@ -10,11 +10,11 @@ import orjson
 from msgspec import Struct
 
 from apimachinery import quantity
-from apimachinery.alike import content, trimmed
+from apimachinery.content_cache import content, trimmed
 from apimachinery.protobuf import wire
 from apimachinery.protobuf.wire import LENGTH, VARINT, WireError
-from apimachinery.schema import facts
-from apimachinery.schema.build import LONGEST_REPEATED, RepeatedNode
+from apimachinery.schema import field_tags
+from apimachinery.schema.build import MAX_CACHED_BYTES, CachingObjectNode
 from apimachinery.schema.nodes import (
     AnyNode,
     BooleanNode,
@@ -57,7 +57,7 @@ class _Slot(Struct, frozen=True):
 def slots_of(type_name: str, node: ObjectNode) -> dict[int, _Slot]:
     """A message's fields by number. Fields of an embedded type get their nodes from the type that contains it."""
     found = {}
-    for fact in sorted(facts.of(type_name), key=lambda one: one.number):
+    for fact in sorted(field_tags.of(type_name), key=lambda one: one.number):
         if fact.embedded:
             found[fact.number] = _Slot(fact.number, "", node, False, fact.embedded)
         elif fact.name in node.fields:
@@ -141,12 +141,12 @@ def _add_entry(entries: dict[str, Any], element: SchemaNode, data: bytes, start:
 def _value(node: SchemaNode, data: bytes, kind: int, at: int, to: int) -> Any:
     """One value; None for a value that is null in JSON."""
     if kind == LENGTH and isinstance(node, ObjectNode):
-        if type(node) is not RepeatedNode or to - at > LONGEST_REPEATED:
+        if type(node) is not CachingObjectNode or to - at > MAX_CACHED_BYTES:
             return _object(node.name, node, data, at, to)
         if (known := node.messages.get(data[at:to])) is not None:
             return orjson.loads(known)
         decoded = _object(node.name, node, data, at, to)
-        if 0 < len(text := content(decoded)) <= LONGEST_REPEATED:
+        if 0 < len(text := content(decoded)) <= MAX_CACHED_BYTES:
             node.messages.keep(data[at:to], trimmed(text))
         return decoded
     if kind == VARINT and isinstance(node, BooleanNode):

@@ -9,12 +9,12 @@ import orjson
 from msgspec import Struct
 from msgspec.structs import replace
 
-from apimachinery.alike import Remembered, content, trimmed
+from apimachinery.content_cache import ContentCache, content, trimmed
 from apimachinery.gvk import GroupVersionKind, version_rank
-from apimachinery.schema import definitions, facts, nodes
+from apimachinery.schema import definitions, field_tags, nodes
 
 #: Longer texts are rare and would take much memory.
-LONGEST_REPEATED: Final = 16 * 1024
+MAX_CACHED_BYTES: Final = 16 * 1024
 _VERSION = re.compile(r"\.(v[0-9]+(alpha|beta)?[0-9]*)\.")
 _KINDS = "x-kubernetes-group-version-kind"
 _META = "io.k8s.apimachinery.pkg.apis.meta.v1."
@@ -46,11 +46,11 @@ _NULLS = frozenset(
     )
 )
 #: Lists and maps in the schemas of CustomResourceDefinitions: validation distinguishes empty ones from absent ones.
-SAID_EMPTY = (
+KEPT_EMPTY_SCHEMA_FIELDS = (
     "allOf", "anyOf", "definitions", "dependencies", "enum", "oneOf", "patternProperties", "x-kubernetes-list-map-keys",
 )  # fmt: skip
 _KEPT_EMPTY = {
-    f"{_EXTENSIONS}JSONSchemaProps": SAID_EMPTY,
+    f"{_EXTENSIONS}JSONSchemaProps": KEPT_EMPTY_SCHEMA_FIELDS,
     # An empty list is an error, an absent one gets defaults.
     "io.k8s.api.autoscaling.v2.HPAScalingRules": ("policies",),
     "io.k8s.api.core.v1.NodeStatus": ("allocatable",),
@@ -79,7 +79,7 @@ class _Builder:
         self._raw = raw
         self.nodes: dict[str, nodes.SchemaNode] = dict(_SPECIAL)
         for name in raw:
-            self.nodes.setdefault(name, (RepeatedNode if name in _REPEATED else nodes.ObjectNode)(name))
+            self.nodes.setdefault(name, (CachingObjectNode if name in _REPEATED else nodes.ObjectNode)(name))
         schema = self.nodes.get(f"{_EXTENSIONS}JSONSchemaProps")
         if schema is None:
             return
@@ -109,7 +109,7 @@ class _Builder:
         schema = self._raw[name]
         required = frozenset(schema.get("required", ()))
         properties = schema.get("properties", {})
-        known = facts.by_name(name)
+        known = field_tags.by_name(name)
         fields = {key: self._field(key, value, key in required, known.get(key)) for key, value in properties.items()}
         for key in _KEPT_EMPTY.get(name, ()):
             fields[key] = replace(fields[key], drops_zero=False)
@@ -118,7 +118,9 @@ class _Builder:
                 fields[key] = replace(fields[key], always=True, null=True)
         return fields
 
-    def _field(self, name: str, schema: Mapping[str, Any], required: bool, fact: facts.Fact | None) -> nodes.Field:
+    def _field(
+        self, name: str, schema: Mapping[str, Any], required: bool, fact: field_tags.FieldTag | None
+    ) -> nodes.Field:
         strategy = schema.get("x-kubernetes-patch-strategy", "")
         node = self._node(schema)
         struct = isinstance(node, _STRUCTS)
@@ -160,17 +162,19 @@ class _Builder:
         return _ANY
 
 
-#: The `essentials` of an earlier process, if `prepare` was called.
+#: The `compact_schemas` of an earlier process, if `prepare` was called.
 _prepared: dict[str, Any] = {}
 
 
-def essentials() -> dict[str, Any]:
+def compact_schemas() -> dict[str, Any]:
     """The schemas of `served` without descriptions, for `prepare`."""
     return _without_descriptions(served())
 
 
 def prepare(schemas: Mapping[str, Any]) -> None:
-    """Preloads the `essentials` of an earlier process, which load much faster than the file. Call it before `types`."""
+    """Preloads the `compact_schemas` of an earlier process, which load much faster than the file. Call it before
+    `types`.
+    """
     _prepared.update(schemas)
 
 
@@ -227,7 +231,7 @@ def object_meta() -> nodes.SchemaNode:
     return types().by_name[OBJECT_META]
 
 
-class RepeatedNode(nodes.ObjectNode):
+class CachingObjectNode(nodes.ObjectNode):
     """Caches decoded values: every update of a pod's status contains its spec, and the pods of a StatefulSet, DaemonSet
     or indexed Job have equal containers in different specs.
 
@@ -238,14 +242,14 @@ class RepeatedNode(nodes.ObjectNode):
 
     def __init__(self, name: str) -> None:
         super().__init__(name)
-        self._known: Remembered[bytes] = Remembered()
+        self._known: ContentCache[bytes] = ContentCache()
         #: Also as JSON: values by their protobuf, and the sets of their fields by their text.
-        self.messages: Remembered[bytes] = Remembered()
-        self.field_sets: Remembered[bytes] = Remembered(64)
+        self.messages: ContentCache[bytes] = ContentCache()
+        self.field_sets: ContentCache[bytes] = ContentCache(64)
 
-    def decode(self, value: Any, place: nodes.Place, findings: nodes.Findings) -> Any:
+    def decode(self, value: Any, place: nodes.LinkedPath, findings: nodes.DecodeReport) -> Any:
         text = b"" if findings.partial else content(value)
-        if not text or len(text) > LONGEST_REPEATED or b"null" in text:  # infinite numbers are written as null, too
+        if not text or len(text) > MAX_CACHED_BYTES or b"null" in text:  # infinite numbers are written as null, too
             return super().decode(value, place, findings)
         known = self._known.get(text)
         if known is not None:

@@ -8,19 +8,19 @@ from typing import Any, NoReturn
 import orjson
 
 from apimachinery.fields import quote
-from apimachinery.schema.nodes import Place, render
+from apimachinery.schema.nodes import LinkedPath, render
 
 _MAX_DUPLICATES = 100
 #: Half of a surrogate pair is not a character.
 _HALF_PAIRS = re.compile("[\ud800-\udfff]")
 
 
-class SyntaxProblem(ValueError):
+class BodySyntaxError(ValueError):
     """The body is not valid JSON; the text says why, and where."""
 
 
 def parse(data: bytes) -> Any:
-    """Parses JSON. Raises `SyntaxProblem` if it is invalid or nested too deeply."""
+    """Parses JSON. Raises `BodySyntaxError` if it is invalid or nested too deeply."""
     try:
         return orjson.loads(data)
     except orjson.JSONDecodeError as error:
@@ -31,15 +31,15 @@ def _parse_slowly(data: bytes, complaint: str) -> Any:
     """For texts that the fast parser refuses: repairs bad UTF-8 as Go does, and explains all other errors."""
     text = data.decode("utf-8", "replace")
     if "depth" in complaint.lower() or "recursion" in complaint.lower():
-        raise SyntaxProblem("exceeded max depth")
+        raise BodySyntaxError("exceeded max depth")
     try:
-        value = json.loads(text, parse_constant=_refuse_constant, parse_int=whole_number)
+        value = json.loads(text, parse_constant=_reject_constant, parse_int=whole_number)
         written = _HALF_PAIRS.sub("\ufffd", json.dumps(value, ensure_ascii=False))
         return json.loads(written, parse_int=whole_number)
     except RecursionError:
-        raise SyntaxProblem("exceeded max depth") from None
+        raise BodySyntaxError("exceeded max depth") from None
     except ValueError as error:
-        raise SyntaxProblem(str(error)) from None
+        raise BodySyntaxError(str(error)) from None
 
 
 def whole_number(digits: str) -> int | float:
@@ -48,8 +48,8 @@ def whole_number(digits: str) -> int | float:
     return value if value is not None and -(1 << 63) <= value < 1 << 64 else float(digits)
 
 
-def _refuse_constant(name: str) -> NoReturn:
-    raise SyntaxProblem(f"{name} is no value of JSON")
+def _reject_constant(name: str) -> NoReturn:
+    raise BodySyntaxError(f"{name} is no value of JSON")
 
 
 class _WithDuplicates(dict[str, Any]):
@@ -69,7 +69,7 @@ def duplicates(data: bytes, value: Any) -> list[str]:
     try:
         written = orjson.dumps(value)
     except (TypeError, ValueError):
-        raise SyntaxProblem("exceeded max depth") from None
+        raise BodySyntaxError("exceeded max depth") from None
     if len(data.strip()) == len(written) or (b"\\u" not in data and data.count(b":") == written.count(b":")):
         return []
     again = _with_duplicates(data)
@@ -94,7 +94,7 @@ def _with_duplicates(data: bytes) -> Any:
         return None
 
 
-def _named(value: Any, place: Place) -> list[str]:
+def _named(value: Any, place: LinkedPath) -> list[str]:
     found: list[str] = []
     if isinstance(value, _WithDuplicates):
         found.extend(f"duplicate field {quote(render((place, name)))}" for name in value.repeated)

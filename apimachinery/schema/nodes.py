@@ -16,11 +16,11 @@ from apimachinery import quantity, timestamps
 from apimachinery.fields import quote
 
 #: The place of the present value: the place above and one step (a field's or key's name, or an index); None at the top.
-Place: TypeAlias = "tuple[Place, str | int] | None"
+LinkedPath: TypeAlias = "tuple[LinkedPath, str | int] | None"
 _MAX_FINDINGS = 100
 #: Here an empty list of managers is a request to remove all of them. In a template it means nothing.
-_METADATA: Place = (None, "metadata")
-_MANAGERS: Place = (_METADATA, "managedFields")
+_METADATA: LinkedPath = (None, "metadata")
+_MANAGERS: LinkedPath = (_METADATA, "managedFields")
 _BASE64 = f"{string.ascii_letters}{string.digits}+/".encode()
 _RANGES = {"int32": 1 << 31, "int64": 1 << 63}
 
@@ -35,7 +35,7 @@ class DecodeError(ValueError):
     """The decoder's message about the first invalid value."""
 
 
-class Mismatch(Exception):
+class TypeMismatchError(Exception):
     """A value has the wrong JSON type; the innermost enclosing object adds the field path."""
 
     def __init__(self, value: Any, go_type: str) -> None:
@@ -44,17 +44,17 @@ class Mismatch(Exception):
         self.go_type = go_type
 
 
-class Findings(Struct):
+class DecodeReport(Struct):
     """Collects the fields dropped during decoding; strict field validation rejects unknown fields."""
 
     unknown: list[str] = []
     #: Lists and maps that were sent empty and are stored as null or not at all, with their places.
-    emptied: list[tuple[Place, Any]] = []
+    emptied: list[tuple[LinkedPath, Any]] = []
     #: The value has only some of the fields, as in server-side apply: add no defaults.
     partial: bool = False
 
 
-def steps_to(place: Place) -> list[str | int]:
+def steps_to(place: LinkedPath) -> list[str | int]:
     steps = []
     while place is not None:
         place, step = place
@@ -62,7 +62,7 @@ def steps_to(place: Place) -> list[str | int]:
     return steps[::-1]
 
 
-def render(place: Place) -> str:
+def render(place: LinkedPath) -> str:
     """Formats a linked path as a field path, such as `spec.containers[0].name`."""
     text = ""
     for step in steps_to(place):
@@ -73,7 +73,7 @@ def render(place: Place) -> str:
     return text
 
 
-def json_word(value: Any) -> str:
+def json_type_name(value: Any) -> str:
     """The decoder's name for the type of an invalid value."""
     if value is None:
         return "null"
@@ -94,8 +94,8 @@ class SchemaNode:
     #: Upstream's schema for server-side apply accepts any scalar here. For an int-or-string it accepts any value.
     any_scalar = False
 
-    def decode(self, value: Any, place: Place, findings: Findings) -> Any:
-        raise Mismatch(value, self.go_type)
+    def decode(self, value: Any, place: LinkedPath, findings: DecodeReport) -> Any:
+        raise TypeMismatchError(value, self.go_type)
 
     def zero(self) -> Any:
         """The value that replaces null in lists and maps, where it cannot be left out."""
@@ -129,10 +129,10 @@ class IntegerNode(SchemaNode):
         self.go_type = go_type
         self._limit = _RANGES[go_type]
 
-    def decode(self, value: Any, place: Place, findings: Findings) -> Any:
+    def decode(self, value: Any, place: LinkedPath, findings: DecodeReport) -> Any:
         if type(value) is int and -self._limit <= value < self._limit:
             return value
-        raise Mismatch(value, self.go_type)
+        raise TypeMismatchError(value, self.go_type)
 
     def zero(self) -> Any:
         return 0
@@ -142,10 +142,10 @@ class NumberNode(SchemaNode):
     exact = float
     go_type = "float64"
 
-    def decode(self, value: Any, place: Place, findings: Findings) -> Any:
+    def decode(self, value: Any, place: LinkedPath, findings: DecodeReport) -> Any:
         if isinstance(value, int | float) and not isinstance(value, bool):
             return value
-        raise Mismatch(value, self.go_type)
+        raise TypeMismatchError(value, self.go_type)
 
     def zero(self) -> Any:
         return 0
@@ -156,7 +156,7 @@ class AnyNode(SchemaNode):
 
     go_type = "interface {}"
 
-    def decode(self, value: Any, place: Place, findings: Findings) -> Any:
+    def decode(self, value: Any, place: LinkedPath, findings: DecodeReport) -> Any:
         return value
 
 
@@ -169,11 +169,11 @@ class BytesNode(SchemaNode):
 
     go_type = "[]uint8"
 
-    def decode(self, value: Any, place: Place, findings: Findings) -> Any:
+    def decode(self, value: Any, place: LinkedPath, findings: DecodeReport) -> Any:
         if type(value) is list:
             return b64encode(bytes(map(_byte, value))).decode()
         if type(value) is not str:
-            raise Mismatch(value, self.go_type)
+            raise TypeMismatchError(value, self.go_type)
         text = value.replace("\n", "").replace("\r", "")
         # Python's decoder also accepts "abcd=", and a pattern would take milliseconds for one release of Helm.
         padding = text.encode("ascii", "replace").translate(None, _BASE64).decode()
@@ -190,14 +190,14 @@ def _byte(value: Any) -> int:
         return value
     if value is None:
         return 0
-    raise Mismatch(value, "uint8")
+    raise TypeMismatchError(value, "uint8")
 
 
 class QuantityNode(SchemaNode):
     go_type = "resource.Quantity"
     any_scalar = True
 
-    def decode(self, value: Any, place: Place, findings: Findings) -> Any:
+    def decode(self, value: Any, place: LinkedPath, findings: DecodeReport) -> Any:
         if isinstance(value, str):
             value = value.strip()
         elif type(value) not in (int, float):
@@ -215,10 +215,10 @@ class IntOrStringNode(SchemaNode):
     exact = str
     go_type = "int32"
 
-    def decode(self, value: Any, place: Place, findings: Findings) -> Any:
+    def decode(self, value: Any, place: LinkedPath, findings: DecodeReport) -> Any:
         if type(value) is int and -(1 << 31) <= value < 1 << 31:
             return value
-        raise Mismatch(value, self.go_type)
+        raise TypeMismatchError(value, self.go_type)
 
     def zero(self) -> Any:
         return 0
@@ -233,9 +233,9 @@ class TimeNode(SchemaNode):
         self.micro = micro
         self.go_type = "v1.MicroTime" if micro else "v1.Time"
 
-    def decode(self, value: Any, place: Place, findings: Findings) -> Any:
+    def decode(self, value: Any, place: LinkedPath, findings: DecodeReport) -> Any:
         if type(value) is not str:
-            raise Mismatch(value, "string")
+            raise TypeMismatchError(value, "string")
         if (timestamps.PLAIN_MICRO if self.micro else timestamps.PLAIN).fullmatch(value):
             return value
         try:
@@ -264,9 +264,9 @@ class ListNode(_Collection):
     def go_type(self) -> str:  # type: ignore[override]
         return f"[]{self.element.go_type}"
 
-    def decode(self, value: Any, place: Place, findings: Findings) -> Any:
+    def decode(self, value: Any, place: LinkedPath, findings: DecodeReport) -> Any:
         if type(value) is not list:
-            raise Mismatch(value, self.go_type)
+            raise TypeMismatchError(value, self.go_type)
         element = self.element
         exact = element.exact
         return [
@@ -289,9 +289,9 @@ class MapNode(_Collection):
     def go_type(self) -> str:  # type: ignore[override]
         return f"map[string]{self.element.go_type}"
 
-    def decode(self, value: Any, place: Place, findings: Findings) -> Any:
+    def decode(self, value: Any, place: LinkedPath, findings: DecodeReport) -> Any:
         if type(value) is not dict:
-            raise Mismatch(value, self.go_type)
+            raise TypeMismatchError(value, self.go_type)
         element = self.element
         exact = element.exact
         return {
@@ -353,9 +353,9 @@ class ObjectNode(SchemaNode):
         """The fields that the server writes even if nobody has set them."""
         return tuple(one for one in self.fields.values() if one.always)
 
-    def decode(self, value: Any, place: Place, findings: Findings) -> Any:
+    def decode(self, value: Any, place: LinkedPath, findings: DecodeReport) -> Any:
         if type(value) is not dict:
-            raise Mismatch(value, self.go_type)
+            raise TypeMismatchError(value, self.go_type)
         fields = self.fields
         out: dict[str, Any] = {}
         name = ""
@@ -377,7 +377,7 @@ class ObjectNode(SchemaNode):
                         out[name] = value
                     elif known.always or type(value) is list or type(value) is dict:
                         findings.emptied.append(((place, name), value))
-        except Mismatch as wrong:
+        except TypeMismatchError as wrong:
             raise DecodeError(self.complaint(wrong, place, fields[name].name)) from wrong
         if self.always and not findings.partial:
             self.complete(out)
@@ -389,9 +389,9 @@ class ObjectNode(SchemaNode):
             if known.name not in obj:
                 obj[known.name] = None if known.null else known.node.unset()
 
-    def complaint(self, wrong: Mismatch, place: Place, name: str) -> str:
+    def complaint(self, wrong: TypeMismatchError, place: LinkedPath, name: str) -> str:
         path = ".".join(one for one in steps_to((place, name)) if isinstance(one, str) and not isinstance(one, MapKey))
-        word = json_word(wrong.value)
+        word = json_type_name(wrong.value)
         if word == "number" and wrong.go_type in ("int32", "int64", "uint8"):
             word = f"number {wrong.value}"
         return f"json: cannot unmarshal {word} into Go struct field {self.go_name}.{path} of type {wrong.go_type}"
@@ -414,8 +414,8 @@ class UnionNode(SchemaNode):
         self.options = options
         self.refusal = refusal
 
-    def decode(self, value: Any, place: Place, findings: Findings) -> Any:
-        apart = Findings(partial=findings.partial)
+    def decode(self, value: Any, place: LinkedPath, findings: DecodeReport) -> Any:
+        apart = DecodeReport(partial=findings.partial)
         for option in self.options:
             if type(value) is option.exact:
                 return value

@@ -10,8 +10,8 @@ from typing import Any
 
 import yaml
 
-from apimachinery.alike import content
-from apimachinery.schema.json_body import SyntaxProblem, whole_number
+from apimachinery.content_cache import content
+from apimachinery.schema.json_body import BodySyntaxError, whole_number
 
 _Base: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 _BaseDumper: Any = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
@@ -85,13 +85,13 @@ def split(text: str) -> list[str]:
 
 
 def parse(data: bytes) -> tuple[Any, list[str]]:
-    """The value of the first document and a message for each duplicate key. Raises SyntaxProblem for invalid YAML."""
+    """The value of the first document and a message for each duplicate key. Raises BodySyntaxError for invalid YAML."""
     text = data.decode("utf-8", "replace")
     try:
         _check_depth(text)
         loader = _Loader(text)
     except yaml.YAMLError as error:
-        raise SyntaxProblem(_explain(error)) from None
+        raise BodySyntaxError(_explain(error)) from None
     try:
         node = loader.get_node() if loader.check_node() else None
         if node is None:
@@ -102,9 +102,9 @@ def parse(data: bytes) -> tuple[Any, list[str]]:
             raise ValueError("exceeded max depth")  # it could not be stored
         return value, repeated
     except yaml.YAMLError as error:
-        raise SyntaxProblem(_explain(error)) from None
+        raise BodySyntaxError(_explain(error)) from None
     except (RecursionError, ValueError) as error:
-        raise SyntaxProblem(f"error converting YAML to JSON: yaml: {error}") from None
+        raise BodySyntaxError(f"error converting YAML to JSON: yaml: {error}") from None
     finally:
         loader.dispose()
 
@@ -125,7 +125,7 @@ def _check_depth(text: str) -> None:
             if isinstance(event, yaml.CollectionStartEvent):
                 depth += 1
                 if depth > _MAX_DEPTH:
-                    raise SyntaxProblem("error converting YAML to JSON: yaml: exceeded max depth")
+                    raise BodySyntaxError("error converting YAML to JSON: yaml: exceeded max depth")
             elif isinstance(event, yaml.CollectionEndEvent):
                 depth -= 1
             elif isinstance(event, yaml.DocumentEndEvent):
@@ -153,14 +153,14 @@ def _check_size(root: yaml.Node) -> None:
         if isinstance(node, yaml.ScalarNode):
             return 1
         if id(node) in open_nodes or depth > _MAX_DEPTH:
-            raise SyntaxProblem("error converting YAML to JSON: yaml: document contains excessive aliasing")
+            raise BodySyntaxError("error converting YAML to JSON: yaml: document contains excessive aliasing")
         open_nodes.add(id(node))
         total = 1
         for child in node.value:
             pair = child if isinstance(child, tuple) else (child,)
             total += sum(size(one, depth + 1) for one in pair)
             if total > _ALIAS_BUDGET:
-                raise SyntaxProblem("error converting YAML to JSON: yaml: document contains excessive aliasing")
+                raise BodySyntaxError("error converting YAML to JSON: yaml: document contains excessive aliasing")
         open_nodes.discard(id(node))
         sizes[id(node)] = total
         return total
@@ -209,4 +209,4 @@ def _key(key: Any) -> str:
         return "true" if key else "false"
     if isinstance(key, int | float):
         return str(key)
-    raise SyntaxProblem(f"error converting YAML to JSON: unsupported map key of type {type(key).__name__}")
+    raise BodySyntaxError(f"error converting YAML to JSON: unsupported map key of type {type(key).__name__}")

@@ -10,10 +10,10 @@ from cryptography import x509
 
 from apimachinery import errors, timestamps
 from apimachinery.fields import SPEC, STATUS, forbidden, invalid, quote
-from apiserver.admission.chain import Plugin, refuse
-from apiserver.admission.escalation import only_for_the_collector
+from apiserver.admission.chain import Plugin, admission_denied
+from apiserver.admission.rbac_escalation import only_gc_fields_changed
 from apiserver.authz.rbac import MASTERS
-from apiserver.ports import AdmissionRequest, Attributes, Operation
+from apiserver.interfaces import AdmissionRequest, Attributes, Operation
 from component_base.pki import organizations
 from kinds.parts.fields import same
 
@@ -34,7 +34,7 @@ class _OfSigners(Plugin):
     async def _check(self, request: AdmissionRequest, verb: str, signer: str) -> None:
         if not await self._may(request, verb, signer):
             what = "attest for" if verb == "attest" else f"{verb} requests with"
-            raise refuse(request, f"user not permitted to {what} signerName {quote(signer)}")
+            raise admission_denied(request, f"user not permitted to {what} signerName {quote(signer)}")
 
 
 class CertificateApproval(_OfSigners):
@@ -67,7 +67,7 @@ class ClusterTrustBundleAttest(_OfSigners):
 
     async def validate(self, request: AdmissionRequest) -> None:
         signer = request.new["spec"].get("signerName")
-        if signer and (request.old is None or not only_for_the_collector(request.new, request.old)):
+        if signer and (request.old is None or not only_gc_fields_changed(request.new, request.old)):
             await self._check(request, "attest", signer)
 
 
@@ -104,14 +104,14 @@ class CertificateSubjectRestriction(Plugin):
     async def validate(self, request: AdmissionRequest) -> None:
         if (request.new.get("spec") or {}).get("signerName") != CLIENT_SIGNER:
             return
-        if MASTERS in organizations(asked_subject(request)):
-            raise refuse(request, f"use of {CLIENT_SIGNER} signer with {MASTERS} group is not allowed")
+        if MASTERS in organizations(csr_subject(request)):
+            raise admission_denied(request, f"use of {CLIENT_SIGNER} signer with {MASTERS} group is not allowed")
 
 
-def asked_subject(request: AdmissionRequest) -> x509.Name:
+def csr_subject(request: AdmissionRequest) -> x509.Name:
     """Returns the X.509 subject of a CertificateSigningRequest. Raises StatusError 403 if it cannot be parsed."""
     try:
         data = base64.b64decode((request.new.get("spec") or {}).get("request") or "", validate=True)
         return x509.load_pem_x509_csr(data).subject
     except ValueError as error:
-        raise refuse(request, f"failed to parse CSR: {error}") from error
+        raise admission_denied(request, f"failed to parse CSR: {error}") from error

@@ -8,7 +8,7 @@ from msgspec import Struct
 from apimachinery import Obj, errors
 from apimachinery.errors import StatusError
 from apiserver.catalog import Catalog
-from apiserver.ports import (
+from apiserver.interfaces import (
     AccessDecision,
     Admission,
     AdmissionRequest,
@@ -16,7 +16,7 @@ from apiserver.ports import (
     Authorizer,
     Objects,
     Operation,
-    decided,
+    authorize_or_deny,
 )
 from apiserver.webhooks.client import WebhookClient
 from component_base.clock import Clock
@@ -31,10 +31,10 @@ CORE = ""
 PODS = frozenset({(CORE, "pods")})
 WITH_DELETIONS = frozenset({Operation.CREATE, Operation.UPDATE, Operation.DELETE})
 #: Size limit of the cache that maps resource and operation to the plugins to call.
-MOST_SELECTED = 1000
+MAX_CACHED_SELECTIONS = 1000
 
 
-class Parts(NamedTuple):
+class PluginDependencies(NamedTuple):
     """The dependencies passed to every admission plugin; `values` holds the parsed flags."""
 
     values: Values
@@ -72,7 +72,7 @@ class Plugin:
     def __init_subclass__(cls) -> None:
         cls.name = vars(cls).get("name", cls.__name__)
 
-    def __init__(self, parts: Parts) -> None:
+    def __init__(self, parts: PluginDependencies) -> None:
         self._objects = parts.objects
         self._authorizer = parts.authorizer
         self._clock = parts.clock
@@ -89,18 +89,18 @@ class Plugin:
 
     async def _allowed(self, question: Attributes) -> bool:
         """Returns whether the authorizer grants an additional permission that the request needs."""
-        verdict, _ = await decided(self._authorizer, question)
+        verdict, _ = await authorize_or_deny(self._authorizer, question)
         return verdict is AccessDecision.ALLOW
 
 
 Step = Callable[[AdmissionRequest], Awaitable[None]]
 
 
-class _Half(Struct, frozen=True):
+class _Phase(Struct, frozen=True):
     """The plugins that mutate, or those that validate, one kind of request, and the metric for their time together."""
 
-    steps: "tuple[tuple[Step, Timing], ...]"
-    timing: "Timing"
+    steps: "tuple[tuple[Step, AdmissionLatency], ...]"
+    timing: "AdmissionLatency"
 
 
 class Chain(Admission):
@@ -115,7 +115,7 @@ class Chain(Admission):
         self.plugins = tuple(plugins)
         self._all = (*always, *self.plugins)
         self._monotonic = clock.monotonic
-        self._selected: dict[tuple[str, str, Operation, str], tuple[_Half, _Half]] = {}
+        self._selected: dict[tuple[str, str, Operation, str], tuple[_Phase, _Phase]] = {}
         self._idle: set[Plugin] = set()
         #: Background tasks that reload the plugins' static manifests.
         self.background: Sequence[Callable[[], Coroutine[None, None, None]]] = ()
@@ -158,7 +158,7 @@ class Chain(Admission):
     def validate(self, request: AdmissionRequest) -> Coroutine[None, None, None]:
         return self._run(self._for(request)[1], request)
 
-    async def _run(self, half: _Half, request: AdmissionRequest) -> None:
+    async def _run(self, half: _Phase, request: AdmissionRequest) -> None:
         monotonic = self._monotonic
         began = at = monotonic()
         timing = half.timing
@@ -175,11 +175,11 @@ class Chain(Admission):
             raise
         half.timing.passed.observe(at - began)
 
-    def _for(self, request: AdmissionRequest) -> tuple[_Half, _Half]:
+    def _for(self, request: AdmissionRequest) -> tuple[_Phase, _Phase]:
         key = (request.info.group, request.info.plural, request.operation, request.subresource)
         found = self._selected.get(key)
         if found is None:
-            if len(self._selected) >= MOST_SELECTED:  # most of them belong to custom resources that are gone
+            if len(self._selected) >= MAX_CACHED_SELECTIONS:  # most of them belong to custom resources that are gone
                 self._selected.clear()
             concerned = [
                 plugin
@@ -191,16 +191,16 @@ class Chain(Admission):
             ]
             mutating = [(one.mutate, one.name) for one in concerned if type(one).mutate is not Plugin.mutate]
             validating = [(one.validate, one.name) for one in concerned if type(one).validate is not Plugin.validate]
-            found = self._selected[key] = (_half(ADMIT, key[2], mutating), _half(VALIDATE, key[2], validating))
+            found = self._selected[key] = (_phase(ADMIT, key[2], mutating), _phase(VALIDATE, key[2], validating))
         return found
 
 
-def _half(step: str, operation: Operation, plugins: Iterable[tuple[Step, str]]) -> _Half:
+def _phase(step: str, operation: Operation, plugins: Iterable[tuple[Step, str]]) -> _Phase:
     steps = tuple((plugin, timing(name, step, operation.value)) for plugin, name in plugins)
-    return _Half(steps, timing("", step, operation.value))
+    return _Phase(steps, timing("", step, operation.value))
 
 
-def refuse(request: AdmissionRequest, why: object) -> StatusError:
+def admission_denied(request: AdmissionRequest, why: object) -> StatusError:
     """Returns a 403 error naming the request's object, as upstream does. If `why` is already a 403,
     returns it as is.
     """
@@ -217,7 +217,7 @@ SECONDS = (0.005, 0.025, 0.1, 0.5, 1.0, 2.5)
 ADMIT, VALIDATE = "admit", "validate"
 
 
-class Timing(Struct, frozen=True):
+class AdmissionLatency(Struct, frozen=True):
     """Latency histograms of one plugin, or of a whole admission phase, for one operation."""
 
     passed: Distribution
@@ -225,11 +225,11 @@ class Timing(Struct, frozen=True):
 
 
 #: By the plugin's name (empty for all together), the step and the operation.
-_timings: dict[tuple[str, str, str], Timing] = {}
+_timings: dict[tuple[str, str, str], AdmissionLatency] = {}
 
 
-def timing(name: str, step: str, operation: str) -> Timing:
-    return _timings.setdefault((name, step, operation), Timing(Distribution(SECONDS), Distribution(SECONDS)))
+def timing(name: str, step: str, operation: str) -> AdmissionLatency:
+    return _timings.setdefault((name, step, operation), AdmissionLatency(Distribution(SECONDS), Distribution(SECONDS)))
 
 
 @publish

@@ -6,13 +6,13 @@ from typing import Any, ClassVar
 from apimachinery import Obj, errors
 from apimachinery.fields import quote
 from apimachinery.resources import ResourceInfo
-from apiserver.admission.chain import CORE, PODS, Plugin, refuse
+from apiserver.admission.chain import CORE, PODS, Plugin, admission_denied
 from apiserver.admission.tolerations import merge, tolerations_of
-from apiserver.ports import AdmissionRequest, Operation
+from apiserver.interfaces import AdmissionRequest, Operation
 from kinds.core.persistent_volume import CLASS_ANNOTATION, class_of
 from kinds.podspec.resources import amounts
 from kinds.resources import require
-from kinds.storage.classes import DEFAULT_MARKS, newest_default
+from kinds.storage.classes import DEFAULT_CLASS_ANNOTATIONS, newest_default
 
 FINALIZERS: Mapping[tuple[str, str], str] = {
     (CORE, "persistentvolumes"): "kubernetes.io/pv-protection",
@@ -45,7 +45,7 @@ class DefaultStorageClass(_DefaultClass):
     """Assigns the default StorageClass to a new PVC that names none."""
 
     handles = frozenset({(CORE, "persistentvolumeclaims")})
-    field, annotation, classes, marks = "storageClassName", CLASS_ANNOTATION, STORAGE_CLASSES, DEFAULT_MARKS
+    field, annotation, classes, marks = "storageClassName", CLASS_ANNOTATION, STORAGE_CLASSES, DEFAULT_CLASS_ANNOTATIONS
 
 
 class DefaultIngressClass(_DefaultClass):
@@ -83,11 +83,11 @@ class PersistentVolumeClaimResize(Plugin):
         if new is None or (old is not None and not new > old):
             return
         if (request.old.get("status") or {}).get("phase") != "Bound":
-            raise refuse(request, "Only bound persistent volume claims can be expanded")
+            raise admission_denied(request, "Only bound persistent volume claims can be expanded")
         name = class_of(request.new)
         stored = self._objects.get(STORAGE_CLASSES, "", name) if name and name == class_of(request.old) else None
         if stored is None or not stored.get("allowVolumeExpansion"):
-            raise refuse(
+            raise admission_denied(
                 request,
                 "only dynamically provisioned pvc can be resized and "
                 "the storageclass that provisions the pvc must support resize",
@@ -121,13 +121,13 @@ class Priority(Plugin):
         name, value, policy = await self._resolve(request, spec.get("priorityClassName") or "")
         given, given_policy = spec.get("priority"), spec.get("preemptionPolicy")
         if given is not None and given != value:
-            raise refuse(
+            raise admission_denied(
                 request,
                 f"the integer value of priority ({given}) must not be provided in pod spec; "
                 f"priority admission controller computed {value} from the given PriorityClass name",
             )
         if policy and given_policy is not None and given_policy != policy:
-            raise refuse(
+            raise admission_denied(
                 request,
                 f"the string value of PreemptionPolicy ({given_policy}) must not be provided in pod spec; "
                 f"priority admission controller computed {policy} from the given PriorityClass name",
@@ -141,18 +141,20 @@ class Priority(Plugin):
     async def validate(self, request: AdmissionRequest) -> None:
         if request.operation is Operation.DELETE:
             if request.info.plural == "priorityclasses" and (request.old or {})["metadata"]["name"] in SYSTEM:
-                raise refuse(request, "this is a system priority class and cannot be deleted")
+                raise admission_denied(request, "this is a system priority class and cannot be deleted")
             return
         if request.info.plural != "priorityclasses" or not request.new.get("globalDefault"):
             return
         name = (self._default() or {"metadata": {"name": ""}})["metadata"]["name"]
         if name and (request.operation is Operation.CREATE or name != request.new["metadata"].get("name")):
-            raise refuse(request, f"PriorityClass {name} is already marked as default. Only one default can exist")
+            raise admission_denied(
+                request, f"PriorityClass {name} is already marked as default. Only one default can exist"
+            )
 
     async def _resolve(self, request: AdmissionRequest, name: str) -> tuple[str, int, str]:
         found = await self._objects.find(PRIORITY_CLASSES, "", name) if name else self._default()
         if found is None and name:
-            raise refuse(request, f"no PriorityClass with name {name} was found")
+            raise admission_denied(request, f"no PriorityClass with name {name} was found")
         if found is None:
             return "", 0, "PreemptLowerPriority"
         return found["metadata"]["name"], found["value"], found.get("preemptionPolicy") or ""
@@ -177,7 +179,9 @@ class RuntimeClass(Plugin):
         overhead = (runtime.get("overhead") or {}).get("podFixed")
         if runtime.get("overhead") is not None:
             if spec.get("overhead") and amounts(spec["overhead"]) != amounts(overhead):
-                raise refuse(request, "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead")
+                raise admission_denied(
+                    request, "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead"
+                )
             if overhead:
                 spec["overhead"] = dict(overhead)
         if (scheduling := runtime.get("scheduling")) is None:
@@ -185,7 +189,7 @@ class RuntimeClass(Plugin):
         selector = dict(spec.get("nodeSelector") or {})
         for key, value in (scheduling.get("nodeSelector") or {}).items():
             if selector.get(key, value) != value:
-                raise refuse(
+                raise admission_denied(
                     request,
                     f"conflict: runtimeClass.scheduling.nodeSelector[{key}] = {value}; "
                     f"pod.spec.nodeSelector[{key}] = {selector[key]}",
@@ -203,9 +207,11 @@ class RuntimeClass(Plugin):
         if overhead is None:
             if spec.get("overhead") is not None:
                 why = "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead"
-                raise refuse(request, why)
+                raise admission_denied(request, why)
         elif amounts(overhead.get("podFixed")) != amounts(spec.get("overhead")):
-            raise refuse(request, "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead")
+            raise admission_denied(
+                request, "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead"
+            )
 
     async def _find(self, request: AdmissionRequest, spec: dict[str, Any]) -> Obj | None:
         name = spec.get("runtimeClassName")
@@ -215,5 +221,5 @@ class RuntimeClass(Plugin):
             raise errors.bad_request("resource name may not be empty")
         found = await self._objects.find(require("node.k8s.io/v1", "runtimeclasses"), "", name)
         if found is None:
-            raise refuse(request, f"pod rejected: RuntimeClass {quote(name)} not found")
+            raise admission_denied(request, f"pod rejected: RuntimeClass {quote(name)} not found")
         return found

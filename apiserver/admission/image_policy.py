@@ -7,20 +7,20 @@ import logging
 
 from msgspec import Struct
 
-from apiserver.admission.chain import PODS, Parts, Plugin, refuse
-from apiserver.ports import AdmissionRequest
+from apiserver.admission.chain import PODS, Plugin, PluginDependencies, admission_denied
+from apiserver.interfaces import AdmissionRequest
 from apiserver.webhooks.client import WebhookError
-from apiserver.webhooks.reviews import ReviewClient
-from component_base.remembered import Remembered
-from serving.config_file import Strict, decode_part
+from apiserver.webhooks.kubeconfig_client import ReviewClient
+from component_base.ttl_cache import TtlCache
+from serving.config_file import StrictConfig, decode_part
 
 log = logging.getLogger(__name__)
 DOMAIN = ".image-policy.k8s.io/"
 #: Timeout of a call to the backend.
-ANSWER_SECONDS = 30.0
+TIMEOUT_SECONDS = 30.0
 
 
-class ImagePolicy(Strict, frozen=True):
+class ImagePolicy(StrictConfig, frozen=True):
     """The plugin's `imagePolicy` configuration. For durations, 0 means the default; -1 disables caching or backoff."""
 
     kubeConfigFile: str
@@ -52,16 +52,16 @@ class ImagePolicyWebhook(Plugin):
     is_default = False
     lacks_configuration = True
 
-    def __init__(self, parts: Parts) -> None:
+    def __init__(self, parts: PluginDependencies) -> None:
         super().__init__(parts)
-        self._known: Remembered[ImageReviewStatus] = Remembered(parts.clock)
+        self._known: TtlCache[ImageReviewStatus] = TtlCache(parts.clock)
 
     def configure(self, data: bytes) -> None:
         chosen = decode_part(data, "imagePolicy", ImagePolicy)
         self._is_open = chosen.defaultAllow
         self._remembered = chosen.seconds("denyTTL", 30.0), chosen.seconds("allowTTL", 300.0)
         pause = chosen.seconds("retryBackoff", 0.5, 0.001, 300.0)
-        self._client = ReviewClient(chosen.kubeConfigFile, self._clock, ANSWER_SECONDS, pause)
+        self._client = ReviewClient(chosen.kubeConfigFile, self._clock, TIMEOUT_SECONDS, pause)
         self.lacks_configuration = False
 
     async def validate(self, request: AdmissionRequest) -> None:
@@ -79,7 +79,7 @@ class ImagePolicyWebhook(Plugin):
             except WebhookError as error:
                 log.warning("the image policy webhook does not answer: %s", error)
                 if not self._is_open:
-                    raise refuse(request, error) from None
+                    raise admission_denied(request, error) from None
                 request.annotations[f"imagepolicywebhook{DOMAIN}failed-open"] = "true"
                 return
             self._known.put(spec, status, self._remembered[status.allowed])
@@ -87,4 +87,6 @@ class ImagePolicyWebhook(Plugin):
             request.annotations[f"imagepolicywebhook{DOMAIN}{name}"] = value
         if not status.allowed:
             denied = f"image policy webhook backend denied one or more images: {status.reason}"
-            raise refuse(request, denied if status.reason else "one or more images rejected by webhook backend")
+            raise admission_denied(
+                request, denied if status.reason else "one or more images rejected by webhook backend"
+            )

@@ -7,10 +7,10 @@ from typing import Any
 from apimachinery import Obj
 from apimachinery.fields import aggregate
 from apimachinery.quantity import Quantity
-from apiserver.admission.chain import CORE, PODS, Plugin, refuse
-from apiserver.ports import AdmissionRequest, Operation
+from apiserver.admission.chain import CORE, PODS, Plugin, admission_denied
+from apiserver.interfaces import AdmissionRequest, Operation
 from kinds.podspec import resources as pod_resources
-from kinds.podspec.resources import Amounts, amounts
+from kinds.podspec.resources import ResourceList, amounts
 from kinds.resources import require
 
 ANNOTATION = "kubernetes.io/limit-ranger"
@@ -28,9 +28,9 @@ class LimitRanger(Plugin):
 
     async def validate(self, request: AdmissionRequest) -> None:
         for one in self._applying(request):
-            judge = judge_pod if request.info.plural == "pods" else judge_claim
+            judge = pod_violations if request.info.plural == "pods" else pvc_violations
             if problems := list(judge(request.new, one)):
-                raise refuse(request, aggregate(problems))
+                raise admission_denied(request, aggregate(problems))
 
     def _applying(self, request: AdmissionRequest) -> Iterator[list[Obj]]:
         """The limits of each LimitRange of the namespace; none if this request cannot change anything they limit."""
@@ -66,33 +66,33 @@ def set_defaults(pod: Obj, limit_range: list[Obj]) -> None:
         pod["metadata"]["annotations"] = {**(pod["metadata"].get("annotations") or {}), ANNOTATION: text}
 
 
-def judge_pod(pod: Obj, limit_range: list[Obj]) -> Iterator[str]:
+def pod_violations(pod: Obj, limit_range: list[Obj]) -> Iterator[str]:
     """Yields a message for each LimitRange constraint that the pod or one of its containers violates."""
     spec = pod.get("spec") or {}
     for limit in limit_range:
         if limit.get("type") == "Container":
             for container in (*(spec.get("containers") or ()), *(spec.get("initContainers") or ())):
                 resources = container.get("resources") or {}
-                yield from _judge(limit, amounts(resources.get("requests")), amounts(resources.get("limits")))
+                yield from _violations(limit, amounts(resources.get("requests")), amounts(resources.get("limits")))
         elif limit.get("type") == "Pod":
             requests = pod_resources.requests(pod, with_overhead=False)
-            yield from _judge(limit, requests, pod_resources.limits(pod, with_overhead=False))
+            yield from _violations(limit, requests, pod_resources.limits(pod, with_overhead=False))
 
 
-def judge_claim(claim: Obj, limit_range: list[Obj]) -> Iterator[str]:
+def pvc_violations(claim: Obj, limit_range: list[Obj]) -> Iterator[str]:
     """Yields a message for each LimitRange constraint that the PVC violates."""
     requests = amounts(((claim.get("spec") or {}).get("resources") or {}).get("requests"))
     for limit in limit_range:
         if limit.get("type") == "PersistentVolumeClaim":
-            yield from _judge(limit, requests, None)
+            yield from _violations(limit, requests, None)
 
 
-def _judge(limit: Obj, requests: Amounts, limits: Amounts | None) -> Iterator[str]:
+def _violations(limit: Obj, requests: ResourceList, limits: ResourceList | None) -> Iterator[str]:
     """`limits` is None for claims, of which only the requests count."""
     for field in ("min", "max"):
         for name, bound in _bounds(limit, field):
             known = [("request", requests.get(name)), *([] if limits is None else [("limit", limits.get(name))])]
-            yield from _beyond(field, limit["type"], name, bound, known if field == "min" else known[::-1])
+            yield from _bound_violations(field, limit["type"], name, bound, known if field == "min" else known[::-1])
     if limits is not None:
         for name, bound in _bounds(limit, "maxLimitRequestRatio"):
             yield from _out_of_ratio(limit["type"], name, bound, requests, limits)
@@ -102,7 +102,7 @@ def _bounds(limit: Obj, key: str) -> Iterable[tuple[str, Quantity]]:
     return sorted(amounts(limit.get(key)).items())
 
 
-def _beyond(
+def _bound_violations(
     field: str, kind: str, name: str, bound: Quantity, known: Sequence[tuple[str, Quantity | None]]
 ) -> Iterator[str]:
     """Reports the first of the `known` amounts that is out of bounds. The first amount is required."""
@@ -115,7 +115,7 @@ def _beyond(
         yield f"{text}, but {word} is {amount}"
 
 
-def _out_of_ratio(kind: str, name: str, bound: Quantity, requests: Amounts, limits: Amounts) -> Iterator[str]:
+def _out_of_ratio(kind: str, name: str, bound: Quantity, requests: ResourceList, limits: ResourceList) -> Iterator[str]:
     request, limit = requests.get(name), limits.get(name)
     text = f"{name} max limit to request ratio per {kind} is {bound}"
     if not request:

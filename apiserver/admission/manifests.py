@@ -20,12 +20,12 @@ from apimachinery.resources import ResourceInfo
 from apimachinery.schema import yaml_body
 from apiserver.admission.chain import Plugin
 from apiserver.admission.webhooks import Webhooks
-from apiserver.configuration import FollowedFile
-from apiserver.webhooks.callers import Callers
-from apiserver.webhooks.hooks import REGISTRATION
+from apiserver.config_reload import ReloadableFile
+from apiserver.webhooks.credentials import WebhookCredentials
+from apiserver.webhooks.matching import REGISTRATION
 from component_base.clock import Clock
-from kinds import writing
-from kinds.admissionregistration.webhook_configuration import FROM_FILES, RESERVED
+from kinds import write_strategy
+from kinds.admissionregistration.webhook_configuration import RESERVED, STATIC_MANIFEST_SUFFIX
 from kinds.resources import require
 from kinds.validation import validate_create
 from serving import config_file
@@ -44,20 +44,20 @@ KINDS = {
 OLD = {"imagePolicy": "ImagePolicyWebhook", "podNodeSelectorPluginConfig": "PodNodeSelector"}
 
 
-class PluginConfiguration(config_file.Strict, frozen=True):
+class PluginConfiguration(config_file.StrictConfig, frozen=True):
     name: str
     #: Path of a file that holds the `configuration`, relative to this file's directory.
     path: str = ""
     configuration: dict[str, Any] | None = None
 
 
-class AdmissionConfiguration(config_file.Strict, frozen=True):
+class AdmissionConfiguration(config_file.StrictConfig, frozen=True):
     apiVersion: str
     kind: str
     plugins: tuple[PluginConfiguration, ...] = ()
 
 
-class ManifestConfiguration(config_file.Strict, frozen=True):
+class ManifestConfiguration(config_file.StrictConfig, frozen=True):
     apiVersion: str
     kind: str
     staticManifestsDir: str = ""
@@ -90,7 +90,7 @@ def configure(plugins: Iterable[Plugin], file: str, clock: Clock) -> dict[str, s
             else:
                 chosen = config_file.decode(data, KINDS[plugin.name], ("v1",), ManifestConfiguration)
                 if chosen.kubeConfigFile and isinstance(plugin, Webhooks):
-                    plugin.callers = Callers(chosen.kubeConfigFile, clock)
+                    plugin.callers = WebhookCredentials(chosen.kubeConfigFile, clock)
                 directories[plugin.name] = chosen.staticManifestsDir
     except (StatusError, ValueError) as error:
         raise ValueError(f"--{FLAG}: {file}: {error}") from None
@@ -111,7 +111,7 @@ def follow(plugin: Plugin, folder: str, clock: Clock) -> Callable[[], Coroutine[
 
     Raises OSError, or ValueError naming the file. If a reload fails, the previous objects stay in effect.
     """
-    followed = FollowedFile(FLAG, folder, "manifest_admission", clock, plugin=plugin.name)
+    followed = ReloadableFile(FLAG, folder, "manifest_admission", clock, plugin=plugin.name)
     present: dict[tuple[str, str], Obj] = {}
 
     def use(content: bytes) -> None:
@@ -173,12 +173,12 @@ def _checked(info: ResourceInfo, decoded: Decoded) -> Obj:
     if decoded.findings:
         raise ValueError(f"strict decoding error: {', '.join(decoded.findings)}")
     obj = decoded.obj
-    writing.apply_defaults(info, obj)
+    write_strategy.apply_defaults(info, obj)
     name = (obj.get("metadata") or {}).get("name") or ""
     if problems := [one for one in validate_create(info, obj) if one.detail != RESERVED]:
         raise errors.invalid(info.group, info.kind, name, problems)
-    if not name.endswith(FROM_FILES):
-        raise ValueError(f"the name {quote(name)} must end with {quote(FROM_FILES)}")
+    if not name.endswith(STATIC_MANIFEST_SUFFIX):
+        raise ValueError(f"the name {quote(name)} must end with {quote(STATIC_MANIFEST_SUFFIX)}")
     spec = obj.get("spec") or {}
     needs = [f"spec.{field}" for field in ("paramKind", "paramRef") if field in spec]
     needs += ["clientConfig.service" for hook in obj.get("webhooks") or () if "service" in hook["clientConfig"]]

@@ -2,9 +2,9 @@
 
 from apimachinery import Obj, errors
 from apimachinery.fields import quote
-from apiserver.admission.chain import refuse
+from apiserver.admission.chain import admission_denied
 from apiserver.authz import references
-from apiserver.ports import AdmissionRequest, Operation
+from apiserver.interfaces import AdmissionRequest, Operation
 
 #: Volumes that refer to no API object. All others are rejected, also types that are newer than this list.
 _FREE = """\
@@ -19,32 +19,32 @@ def check_create(node: str, request: AdmissionRequest, stored_node: Obj | None) 
     metadata, me = pod["metadata"], f"node {quote(node)}"
     if references.MIRROR not in (metadata.get("annotations") or {}):
         annotation = quote(references.MIRROR)
-        raise refuse(request, f"pod does not have {annotation} annotation, {me} can only create mirror pods")
+        raise admission_denied(request, f"pod does not have {annotation} annotation, {me} can only create mirror pods")
     if (pod.get("spec") or {}).get("nodeName") != node:
-        raise refuse(request, f"{me} can only create pods with spec.nodeName set to itself")
+        raise admission_denied(request, f"{me} can only create pods with spec.nodeName set to itself")
     if stored_node is None:
         raise errors.not_found("nodes", "", node)
     wanted = {"apiVersion": "v1", "kind": "Node", "name": node, "uid": stored_node["metadata"]["uid"]}
     owners = [{key: value for key, value in one.items() if value} for one in metadata.get("ownerReferences") or ()]
     if owners != [{**wanted, "controller": True}]:
-        raise refuse(request, f"{me} can only create pods whose one owner is itself, as the controller")
+        raise admission_denied(request, f"{me} can only create pods whose one owner is itself, as the controller")
     if reference := _refers_to(pod):
-        raise refuse(request, f"{me} can not create pods that reference {reference}")
+        raise admission_denied(request, f"{me} can not create pods that reference {reference}")
 
 
 def check_status(node: str, request: AdmissionRequest) -> None:
     """Denies a status update of another node's pod, or one that changes labels or ResourceClaim statuses."""
     if request.operation is not Operation.UPDATE or request.obj is None or request.old is None:
-        raise refuse(request, f"unexpected operation {quote(request.operation.value)}")
+        raise admission_denied(request, f"unexpected operation {quote(request.operation.value)}")
     me, new, old = f"node {quote(node)}", request.obj, request.old
     if (old.get("spec") or {}).get("nodeName") != node:
-        raise refuse(request, f"{me} can only update pod status for pods with spec.nodeName set to itself")
+        raise admission_denied(request, f"{me} can only update pod status for pods with spec.nodeName set to itself")
     if (old["metadata"].get("labels") or {}) != (new["metadata"].get("labels") or {}):
-        raise refuse(request, f"{me} cannot update labels through pod status")
+        raise admission_denied(request, f"{me} cannot update labels through pod status")
     before, after = old.get("status") or {}, new.get("status") or {}
     for field in ("resourceClaimStatuses", "extendedResourceClaimStatus"):
         if (before.get(field) or None) != (after.get(field) or None):
-            raise refuse(request, f"{me} cannot update {field}")
+            raise admission_denied(request, f"{me} cannot update {field}")
 
 
 def _refers_to(pod: Obj) -> str:

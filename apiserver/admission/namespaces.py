@@ -4,8 +4,8 @@ from collections import OrderedDict
 
 from apimachinery import Obj, errors
 from apimachinery.errors import StatusError
-from apiserver.admission.chain import WITH_DELETIONS, Parts, Plugin, refuse
-from apiserver.ports import AdmissionRequest, Objects, Operation
+from apiserver.admission.chain import WITH_DELETIONS, Plugin, PluginDependencies, admission_denied
+from apiserver.interfaces import AdmissionRequest, Objects, Operation
 from kinds.resources import require
 
 NAMESPACES = require("v1", "namespaces")
@@ -36,7 +36,7 @@ class NamespaceAutoProvision(Plugin):
         try:
             await self._objects.ensure(NAMESPACES, {"metadata": {"name": request.namespace}})
         except StatusError as error:
-            raise refuse(request, error) from error
+            raise admission_denied(request, error) from error
 
 
 async def find_namespace(objects: Objects, name: str) -> Obj:
@@ -45,8 +45,8 @@ async def find_namespace(objects: Objects, name: str) -> Obj:
 
 
 IMMORTAL = frozenset({"default", "kube-system", "kube-public"})
-DISTRUST_SECONDS = 30.0  # read from etcd for this long after a deletion, since the cache may lag
-DISTRUSTED = 100
+LIVE_LOOKUP_SECONDS = 30.0  # read from etcd for this long after a deletion, since the cache may lag
+MAX_LIVE_LOOKUPS = 100
 
 
 class NamespaceLifecycle(Plugin):
@@ -55,7 +55,7 @@ class NamespaceLifecycle(Plugin):
     operations = WITH_DELETIONS
     subresources = None
 
-    def __init__(self, parts: Parts) -> None:
+    def __init__(self, parts: PluginDependencies) -> None:
         super().__init__(parts)
         self._deleted: OrderedDict[str, float] = OrderedDict()
         self._active: set[str] = set()
@@ -73,9 +73,9 @@ class NamespaceLifecycle(Plugin):
             if request.operation is Operation.DELETE:
                 if request.name in IMMORTAL:
                     raise errors.forbidden("namespaces", "", request.name, "this namespace may not be deleted")
-                self._deleted[request.name] = self._clock.monotonic() + DISTRUST_SECONDS
+                self._deleted[request.name] = self._clock.monotonic() + LIVE_LOOKUP_SECONDS
                 self._deleted.move_to_end(request.name)
-                if len(self._deleted) > DISTRUSTED:
+                if len(self._deleted) > MAX_LIVE_LOOKUPS:
                     self._deleted.popitem(last=False)
             return
         if not request.namespace or request.operation in {Operation.DELETE, Operation.UPDATE}:
@@ -87,7 +87,7 @@ class NamespaceLifecycle(Plugin):
         namespace = await self._find(request.namespace)
         if request.operation is Operation.CREATE and phase(namespace) == "Terminating":
             why = f"unable to create new content in namespace {request.namespace} because it is being terminated"
-            denial = refuse(request, why)
+            denial = admission_denied(request, why)
             assert denial.details is not None
             cause = {
                 "reason": "NamespaceTerminating",

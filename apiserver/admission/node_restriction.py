@@ -9,22 +9,22 @@ from typing import Any
 from apimachinery import Obj
 from apimachinery.fields import quote
 from apiserver.admission import mirror_pods
-from apiserver.admission.certificates import asked_subject
-from apiserver.admission.chain import CORE, WITH_DELETIONS, Parts, Plugin, refuse
+from apiserver.admission.certificates import csr_subject
+from apiserver.admission.chain import CORE, WITH_DELETIONS, Plugin, PluginDependencies, admission_denied
 from apiserver.authz import references
 from apiserver.authz.node import LEASE_NAMESPACE, NODE_PREFIX, node_of
-from apiserver.ports import AdmissionRequest, Attributes, Operation
+from apiserver.interfaces import AdmissionRequest, Attributes, Operation
 from component_base.pki import common_name
 from kinds.resources import require
 
 NODE_SIGNERS = ("kubernetes.io/kubelet-serving", "kubernetes.io/kube-apiserver-client-kubelet")
 Check = Callable[[str, AdmissionRequest], Awaitable[None]]
 RESTRICTED = "node-restriction.kubernetes.io"
-_DESCRIBING = """\
+_KUBELET_LABELS = """\
 kubernetes.io/hostname topology.kubernetes.io/zone topology.kubernetes.io/region
 failure-domain.beta.kubernetes.io/zone failure-domain.beta.kubernetes.io/region beta.kubernetes.io/instance-type
 node.kubernetes.io/instance-type kubernetes.io/os kubernetes.io/arch beta.kubernetes.io/os beta.kubernetes.io/arch"""
-DESCRIBING = frozenset(_DESCRIBING.split())
+KUBELET_LABELS = frozenset(_KUBELET_LABELS.split())
 OWN_NAMESPACES = ("kubelet.kubernetes.io", "node.kubernetes.io")
 KUBERNETES = ("kubernetes.io", "k8s.io")
 
@@ -33,7 +33,7 @@ class NodeRestriction(Plugin):
     operations = WITH_DELETIONS
     subresources = None
 
-    def __init__(self, parts: Parts) -> None:
+    def __init__(self, parts: PluginDependencies) -> None:
         super().__init__(parts)
         self._checks: dict[tuple[str, str], Check] = {
             (CORE, "pods"): self._pod,
@@ -53,7 +53,7 @@ class NodeRestriction(Plugin):
         if not is_node:
             return
         if not node:
-            raise refuse(request, f"could not determine node from user {quote(request.user.name)}")
+            raise admission_denied(request, f"could not determine node from user {quote(request.user.name)}")
         check = self._checks.get((request.info.group, request.info.plural))
         if check is not None:
             await check(node, request)
@@ -65,23 +65,27 @@ class NodeRestriction(Plugin):
             mirror_pods.check_status(node, request)
         elif request.subresource == "eviction":
             if request.operation is not Operation.CREATE:
-                raise refuse(request, f"unexpected operation {request.operation.value}")
+                raise admission_denied(request, f"unexpected operation {request.operation.value}")
             pod = await self._existing("pods", request.namespace, request.name)
             if pod["spec"].get("nodeName") != node:
-                raise refuse(request, f"node {node} can only evict pods with spec.nodeName set to itself")
+                raise admission_denied(request, f"node {node} can only evict pods with spec.nodeName set to itself")
         elif request.subresource:
             subresource = quote(request.subresource)
-            raise refuse(request, f"unexpected pod subresource {subresource}, only 'status' and 'eviction' are allowed")
+            raise admission_denied(
+                request, f"unexpected pod subresource {subresource}, only 'status' and 'eviction' are allowed"
+            )
         elif request.operation is Operation.CREATE:
             stored = self._objects.get(require("v1", "nodes"), "", node)
             mirror_pods.check_create(node, request, stored)
         elif request.operation is Operation.DELETE:
             pod = request.old or await self._existing("pods", request.namespace, request.name)
             if pod["spec"].get("nodeName") != node:
-                raise refuse(request, f"node {quote(node)} can only delete pods with spec.nodeName set to itself")
+                raise admission_denied(
+                    request, f"node {quote(node)} can only delete pods with spec.nodeName set to itself"
+                )
         else:
             why = f"node {quote(node)} can only create and delete mirror pods"
-            raise refuse(request, f"unexpected operation {quote(request.operation.value)}, {why}")
+            raise admission_denied(request, f"unexpected operation {quote(request.operation.value)}, {why}")
 
     async def _existing(self, plural: str, namespace: str, name: str) -> Obj:
         return await self._objects.needed(require("v1", plural), namespace, name)
@@ -90,19 +94,19 @@ class NodeRestriction(Plugin):
 
     async def _node(self, node: str, request: AdmissionRequest) -> None:
         if (name := _written_name(request)) != node:
-            raise refuse(request, f"node {quote(node)} is not allowed to modify node {quote(name)}")
+            raise admission_denied(request, f"node {quote(node)} is not allowed to modify node {quote(name)}")
         if request.obj is not None:
             check_node(node, request)
 
     async def _lease(self, node: str, request: AdmissionRequest) -> None:
         if request.namespace != LEASE_NAMESPACE:
-            raise refuse(request, f"can only access leases in the {quote(LEASE_NAMESPACE)} system namespace")
+            raise admission_denied(request, f"can only access leases in the {quote(LEASE_NAMESPACE)} system namespace")
         if _written_name(request) != node:
-            raise refuse(request, "can only access node lease with the same name as the requesting node")
+            raise admission_denied(request, "can only access node lease with the same name as the requesting node")
 
     async def _csi_node(self, node: str, request: AdmissionRequest) -> None:
         if _written_name(request) != node:
-            raise refuse(request, "can only access CSINode with the same name as the requesting node")
+            raise admission_denied(request, "can only access CSINode with the same name as the requesting node")
 
     async def _slice(self, node: str, request: AdmissionRequest) -> None:
         if request.operation is Operation.UPDATE:
@@ -110,25 +114,27 @@ class NodeRestriction(Plugin):
         subject = request.obj if request.operation is Operation.CREATE else request.old
         if ((subject or {}).get("spec") or {}).get("nodeName") != node:
             verb = request.operation.value.lower()
-            raise refuse(request, f"can only {verb} ResourceSlice with the same NodeName as the requesting node")
+            raise admission_denied(
+                request, f"can only {verb} ResourceSlice with the same NodeName as the requesting node"
+            )
 
     async def _signing_request(self, node: str, request: AdmissionRequest) -> None:
         spec = (request.obj or {}).get("spec") or {}
         if request.operation is not Operation.CREATE or spec.get("signerName") not in NODE_SIGNERS:
             return
-        if common_name(asked_subject(request)) != NODE_PREFIX + node:
-            raise refuse(request, f"can only create a node CSR with CN=system:node:{node}")
+        if common_name(csr_subject(request)) != NODE_PREFIX + node:
+            raise admission_denied(request, f"can only create a node CSR with CN=system:node:{node}")
 
     # -- What its pods use
 
     async def _claim(self, node: str, request: AdmissionRequest) -> None:
         if request.subresource != "status":
-            raise refuse(request, "may only update PVC status")
+            raise admission_denied(request, "may only update PVC status")
         if request.operation is not Operation.UPDATE:
-            raise refuse(request, f"unexpected operation {quote(request.operation.value)}")
+            raise admission_denied(request, f"unexpected operation {quote(request.operation.value)}")
         if _fixed_part_of_claim(request.obj) != _fixed_part_of_claim(request.old):
             why = "is not allowed to update fields other than status.quantity and status.conditions"
-            raise refuse(request, f"node {quote(node)} {why}")
+            raise admission_denied(request, f"node {quote(node)} {why}")
 
     async def _service_account(self, node: str, request: AdmissionRequest) -> None:
         if request.operation is not Operation.CREATE or request.subresource != "token":
@@ -136,45 +142,49 @@ class NodeRestriction(Plugin):
         spec = (request.obj or {}).get("spec") or {}
         bound = spec.get("boundObjectRef") or {}
         if bound.get("apiVersion") != "v1" or bound.get("kind") != "Pod" or not bound.get("name"):
-            raise refuse(request, "node requested token not bound to a pod")
+            raise admission_denied(request, "node requested token not bound to a pod")
         if not bound.get("uid"):
-            raise refuse(request, "node requested token with a pod binding without a uid")
+            raise admission_denied(request, "node requested token with a pod binding without a uid")
         pod = await self._existing("pods", request.namespace, bound["name"])
         if pod["metadata"].get("uid") != bound["uid"]:
-            raise refuse(
+            raise admission_denied(
                 request,
                 f"the UID in the bound object reference ({bound['uid']}) does not match the UID in record. "
                 "The object might have been deleted and then recreated",
             )
         if pod["spec"].get("nodeName") != node:
-            raise refuse(request, "node requested token bound to a pod scheduled on a different node")
+            raise admission_denied(request, "node requested token bound to a pod scheduled on a different node")
         await self._check_audience(request, pod, spec.get("audiences") or [])
 
     async def _check_audience(self, request: AdmissionRequest, pod: Obj, audiences: list[str]) -> None:
         if len(audiences) > 1:
-            raise refuse(request, "node may only request 0 or 1 audiences")
+            raise admission_denied(request, "node may only request 0 or 1 audiences")
         audience = audiences[0] if audiences else ""
         if self._pod_names_audience(pod, audience):
             return
         about = f"audience {quote(audience)}", "tokens for this audience"
-        await self._need_right(request, "request-serviceaccounts-token-audience", audience, *about)
+        await self._require_permission(request, "request-serviceaccounts-token-audience", audience, *about)
 
-    async def _need_right(self, request: AdmissionRequest, verb: str, what: str, named: str, wanted: str) -> None:
+    async def _require_permission(
+        self, request: AdmissionRequest, verb: str, what: str, named: str, wanted: str
+    ) -> None:
         """Requires permission for an audience or signer that the pod spec does not name; RBAC lists it as
         a resource.
         """
         place = {"namespace": request.namespace, "name": request.name}
         if not await self._allowed(Attributes(request.user, verb, version="v1", resource=what, **place)):
             lack = f"{request.user.name} is not authorized to request {wanted}"
-            raise refuse(request, f"{named} not found in pod spec volume, {lack}")
+            raise admission_denied(request, f"{named} not found in pod spec volume, {lack}")
 
     async def _pod_certificate(self, node: str, request: AdmissionRequest) -> None:
         if request.operation is not Operation.CREATE or request.subresource:
-            raise refuse(request, f"unexpected operation {request.operation.value}")
+            raise admission_denied(request, f"unexpected operation {request.operation.value}")
         spec = (request.obj or {}).get("spec") or {}
         pod = await self._existing("pods", request.namespace, spec.get("podName") or "")
         if pod["spec"].get("nodeName") != node or references.MIRROR in (pod["metadata"].get("annotations") or {}):
-            raise refuse(request, f"node {quote(node)} can only request certificates for the API's pods that run on it")
+            raise admission_denied(
+                request, f"node {quote(node)} can only request certificates for the API's pods that run on it"
+            )
         account = await self._existing(
             "serviceaccounts", request.namespace, pod["spec"].get("serviceAccountName") or ""
         )
@@ -182,14 +192,16 @@ class NodeRestriction(Plugin):
             for field, part in ((f"{kind}Name", "name"), (f"{kind}UID", "uid")):
                 given, known_as = spec.get(field) or "", obj["metadata"][part]
                 if given != known_as:
-                    raise refuse(request, f"spec.{field} is {quote(given)}, but {quote(known_as)} for the running pod")
+                    raise admission_denied(
+                        request, f"spec.{field} is {quote(given)}, but {quote(known_as)} for the running pod"
+                    )
         signer = spec.get("signerName") or ""
         for volume in pod["spec"].get("volumes") or ():
             for source in (volume.get("projected") or {}).get("sources") or ():
                 if (source.get("podCertificate") or {}).get("signerName") == signer:
                     return
         about = f"signer {quote(signer)}", "certificates from this signer"
-        await self._need_right(request, "request-podcertificate-signer", signer, *about)
+        await self._require_permission(request, "request-podcertificate-signer", signer, *about)
 
     def _pod_names_audience(self, pod: Obj, audience: str) -> bool:
         for volume in pod["spec"].get("volumes") or ():
@@ -247,20 +259,22 @@ def check_node(node: str, request: AdmissionRequest) -> None:
     after, before = (one.get("spec") or {} for one in (new, old))
     # Upstream lets nodes set their ranges, though none of its kubelets does.
     if any((after.get(field) or None) != (before.get(field) or None) for field in ("podCIDR", "podCIDRs")):
-        raise refuse(request, f"{me} is not allowed to set podCIDR, which the controller manager assigns")
+        raise admission_denied(request, f"{me} is not allowed to set podCIDR, which the controller manager assigns")
     if request.old is not None:
         fixed = {"taints": (after, before), "ownerReferences": (new["metadata"], old["metadata"])}
         for field, (now, then) in fixed.items():
             if (now.get(field) or None) != (then.get(field) or None):
-                raise refuse(request, f"{me} is not allowed to modify {field}")
+                raise admission_denied(request, f"{me} is not allowed to modify {field}")
     labels, labels_before = (one["metadata"].get("labels") or {} for one in (new, old))
     changed = {key for key in {*labels, *labels_before} if labels.get(key) != labels_before.get(key)}
-    others = {key for key in changed if key not in DESCRIBING and not _within(key, *OWN_NAMESPACES)}
+    others = {key for key in changed if key not in KUBELET_LABELS and not _within(key, *OWN_NAMESPACES)}
     forbidden_labels = [
         key for key in changed if _within(key, RESTRICTED) or (key in others and _within(key, *KUBERNETES))
     ]
     if forbidden_labels:
-        raise refuse(request, f"{me} is not allowed to set the following labels: {', '.join(sorted(forbidden_labels))}")
+        raise admission_denied(
+            request, f"{me} is not allowed to set the following labels: {', '.join(sorted(forbidden_labels))}"
+        )
 
 
 def _within(key: str, *domains: str) -> bool:

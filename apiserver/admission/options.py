@@ -2,16 +2,24 @@
 
 import logging
 
-from apiserver.admission import certificates, classes, namespaces, on_request, pods_and_nodes, tolerations, webhooks
-from apiserver.admission.chain import Chain, Parts, Plugin
-from apiserver.admission.claim_status import ClaimStatusRights
-from apiserver.admission.escalation import EscalationCheck
+from apiserver.admission import (
+    certificates,
+    classes,
+    namespaces,
+    optional_plugins,
+    pods_and_nodes,
+    tolerations,
+    webhooks,
+)
+from apiserver.admission.chain import Chain, Plugin, PluginDependencies
 from apiserver.admission.image_policy import ImagePolicyWebhook
 from apiserver.admission.limit_ranger import LimitRanger
 from apiserver.admission.node_restriction import NodeRestriction
 from apiserver.admission.pod_security.plugin import PodSecurity
 from apiserver.admission.policies import plugins as policies
-from apiserver.admission.policies.author_rights import AuthorRights
+from apiserver.admission.policies.param_authorization import AuthorRights
+from apiserver.admission.rbac_escalation import EscalationCheck
+from apiserver.admission.resource_claim_status import ClaimStatusRights
 from apiserver.admission.resource_quota import ResourceQuota
 from apiserver.admission.service_account import ServiceAccount
 from apiserver.authz.rbac import RbacIndex
@@ -21,7 +29,7 @@ log = logging.getLogger(__name__)
 
 #: Upstream's plugins but EventRateLimit, in its order. Flags accept those that are only named, which do nothing.
 ORDER: tuple[type[Plugin] | str, ...] = (
-    on_request.AlwaysAdmit,
+    optional_plugins.AlwaysAdmit,
     namespaces.NamespaceAutoProvision,
     namespaces.NamespaceLifecycle,
     namespaces.NamespaceExists,
@@ -30,7 +38,7 @@ ORDER: tuple[type[Plugin] | str, ...] = (
     ServiceAccount,
     NodeRestriction,
     pods_and_nodes.TaintNodesByCondition,
-    on_request.AlwaysPullImages,
+    optional_plugins.AlwaysPullImages,
     ImagePolicyWebhook,
     PodSecurity,
     pods_and_nodes.PodNodeSelector,
@@ -41,7 +49,7 @@ ORDER: tuple[type[Plugin] | str, ...] = (
     classes.DefaultStorageClass,
     classes.StorageObjectInUseProtection,
     "PodGroupProtection",
-    on_request.OwnerReferencesPermissionEnforcement,
+    optional_plugins.OwnerReferencesPermissionEnforcement,
     classes.PersistentVolumeClaimResize,
     classes.RuntimeClass,
     certificates.CertificateApproval,
@@ -49,7 +57,7 @@ ORDER: tuple[type[Plugin] | str, ...] = (
     certificates.ClusterTrustBundleAttest,
     certificates.CertificateSubjectRestriction,
     classes.DefaultIngressClass,
-    on_request.DenyServiceExternalIPs,
+    optional_plugins.DenyServiceExternalIPs,
     pods_and_nodes.PodTopologyLabels,
     "PodGroupWorkloadExists",
     pods_and_nodes.NodeDeclaredFeatureValidator,
@@ -60,7 +68,7 @@ ORDER: tuple[type[Plugin] | str, ...] = (
     policies.ValidatingPolicies,
     webhooks.ValidatingWebhooks,
     ResourceQuota,
-    on_request.AlwaysDeny,
+    optional_plugins.AlwaysDeny,
 )
 
 
@@ -72,7 +80,7 @@ def declare(flags: FlagSet) -> None:
     flags.integer("default-unreachable-toleration-seconds", 300, "how long pods stay on a node that is unreachable")
 
 
-def build(parts: Parts, rbac: RbacIndex | None) -> Chain:
+def build(parts: PluginDependencies, rbac: RbacIndex | None) -> Chain:
     """Builds the admission chain from the flags. `rbac` is None if RBAC is not an authorization mode.
 
     Raises OSError, or ValueError naming the invalid flag.

@@ -6,14 +6,14 @@ from apimachinery import Obj, errors, names
 from apimachinery.errors import StatusError
 from apimachinery.fields import Path, invalid, quote
 from apimachinery.quantity import ZERO, Quantity
-from apiserver.admission.chain import CORE, PODS, Plugin, refuse
+from apiserver.admission.chain import CORE, PODS, Plugin, admission_denied
 from apiserver.admission.namespaces import find_namespace
 from apiserver.admission.tolerations import NOT_READY
-from apiserver.ports import AdmissionRequest, Operation
+from apiserver.interfaces import AdmissionRequest, Operation
 from kinds.parts.fields import same
 from kinds.podspec.resources import amounts, is_sidecar, requests
 from kinds.resources import require
-from kubeclient.agreements.node_features import RESIZE_INIT_CONTAINERS, RESIZE_POD
+from kubeclient.contracts.node_features import RESIZE_INIT_CONTAINERS, RESIZE_POD
 from serving.config_file import decode_part
 
 NODES = require("v1", "nodes")
@@ -69,7 +69,7 @@ class _AsksNode(Plugin):
         """The Node of this name. Raises StatusError if there is none."""
         node = self._objects.get(NODES, "", name)
         if node is None:
-            raise refuse(request, f"node {quote(name)} not found")
+            raise admission_denied(request, f"node {quote(name)} not found")
         return node
 
 
@@ -86,7 +86,7 @@ class PodResizeValidator(_AsksNode):
         system = (node["metadata"].get("labels") or {}).get(_OS, "linux")
         if system != "linux":
             why = f"pod resize is only supported on linux nodes, node {quote(name)} is {quote(system)}"
-            raise _because(refuse(request, why), "UnsupportedPlatform")
+            raise _because(admission_denied(request, why), "UnsupportedPlatform")
         wanted, there = requests(pod), amounts((node.get("status") or {}).get("allocatable"))
         short = []
         for resource, count in (("cpu", Quantity.milli_value), ("memory", Quantity.value)):
@@ -95,7 +95,7 @@ class PodResizeValidator(_AsksNode):
                 short.append(f"{resource}, requested: {count(requested)}, allocatable: {count(has)}")
         if short:
             why = f"node didn't have enough allocatable resources: {'; '.join(short)}"
-            raise _because(refuse(request, why), "NodeCapacity")
+            raise _because(admission_denied(request, why), "NodeCapacity")
 
 
 def _because(error: StatusError, reason: str) -> StatusError:
@@ -118,7 +118,7 @@ class NodeDeclaredFeatureValidator(_AsksNode):
         declared = (self._node(request, name).get("status") or {}).get("declaredFeatures") or ()
         if missing := [feature for feature in needed if feature not in declared]:
             why = f"pod update requires features {', '.join(missing)} which are not available on node {quote(name)}"
-            raise refuse(request, why)
+            raise admission_denied(request, why)
 
 
 def _needed(spec: Obj, before: Obj) -> list[str]:
@@ -157,7 +157,7 @@ class PodNodeSelector(Plugin):
     async def validate(self, request: AdmissionRequest) -> None:
         merged, allowed = await self._merged(request), self._allowed_labels.get(request.namespace)
         if allowed and not merged.items() <= allowed.items():
-            raise refuse(request, "pod node label selector labels conflict with its namespace whitelist")
+            raise admission_denied(request, "pod node label selector labels conflict with its namespace whitelist")
 
     async def _merged(self, request: AdmissionRequest) -> dict[str, str]:
         """The labels that the namespace and the pod ask for. Raises StatusError where they contradict each other."""
@@ -166,7 +166,7 @@ class PodNodeSelector(Plugin):
         wanted = self._default if annotation is None else _labels(annotation)
         own = request.new.setdefault("spec", {}).get("nodeSelector") or {}
         if any(own.get(key, value) != value for key, value in wanted.items()):
-            raise refuse(request, "pod node label selector conflicts with its namespace node label selector")
+            raise admission_denied(request, "pod node label selector conflicts with its namespace node label selector")
         return {**wanted, **own}
 
 
@@ -196,4 +196,6 @@ class LimitPodHardAntiAffinityTopology(Plugin):
         against = (request.new["spec"].get("affinity") or {}).get("podAntiAffinity") or {}
         for term in against.get("requiredDuringSchedulingIgnoredDuringExecution") or ():
             if term.get("topologyKey") != "kubernetes.io/hostname":
-                raise refuse(request, "a required podAntiAffinity may only have the topologyKey kubernetes.io/hostname")
+                raise admission_denied(
+                    request, "a required podAntiAffinity may only have the topologyKey kubernetes.io/hostname"
+                )

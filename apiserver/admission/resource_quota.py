@@ -14,13 +14,13 @@ from msgspec import to_builtins
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
-from apiserver.admission.chain import CORE, Parts, Plugin, refuse
-from apiserver.ports import AdmissionRequest, Operation
+from apiserver.admission.chain import CORE, Plugin, PluginDependencies, admission_denied
+from apiserver.interfaces import AdmissionRequest, Operation
 from component_base.tasks import spawn
 from kinds.core import quota
-from kinds.podspec.resources import Amounts, amounts
+from kinds.podspec.resources import ResourceList, amounts
 from kinds.resources import require
-from serving.config_file import Strict, decode
+from serving.config_file import StrictConfig, decode
 
 QUOTAS, PODS = require("v1", "resourcequotas"), require("v1", "pods")
 DEVICE_CLASSES = require("resource.k8s.io/v1", "deviceclasses")
@@ -28,13 +28,13 @@ ON_UPDATE = frozenset({(CORE, "services"), quota.CLAIMS})
 Change = Callable[[Obj], Obj]
 
 
-class LimitedScope(Strict, frozen=True):
+class LimitedScope(StrictConfig, frozen=True):
     scopeName: str
     operator: str = ""
     values: tuple[str, ...] = ()
 
 
-class LimitedResource(Strict, frozen=True):
+class LimitedResource(StrictConfig, frozen=True):
     """A resource that may be consumed only under a quota, matched by name substring (`matchContains`) or by scope."""
 
     resource: str
@@ -43,7 +43,7 @@ class LimitedResource(Strict, frozen=True):
     matchScopes: tuple[LimitedScope, ...] = ()
 
 
-class ResourceQuotaConfiguration(Strict, frozen=True):
+class ResourceQuotaConfiguration(StrictConfig, frozen=True):
     apiVersion: str
     kind: str
     limitedResources: tuple[LimitedResource, ...] = ()
@@ -53,7 +53,7 @@ class ResourceQuota(Plugin):
     told_by = (CORE, "resourcequotas")
     subresources = None
 
-    def __init__(self, parts: Parts) -> None:
+    def __init__(self, parts: PluginDependencies) -> None:
         super().__init__(parts)
         self._limited: Counter[str] = Counter()
         self._demands: Sequence[LimitedResource] = ()
@@ -77,12 +77,12 @@ class ResourceQuota(Plugin):
     async def validate(self, request: AdmissionRequest) -> None:
         if not (request.namespace and (self._demands or self._limited[request.namespace]) and _is_charged(request)):
             return
-        around = quota.ALONE
+        around = quota.EMPTY_CONTEXT
         if (request.info.group, request.info.plural) == quota.DEVICE_CLAIMS:
             pod = partial(self._objects.get, PODS, request.namespace)
             claims = partial(self._objects.list, request.info, request.namespace)
-            around = quota.Around(self._objects.list(DEVICE_CLASSES), pod, claims)
-        charge = Charge(request, self._clock.now(), around)
+            around = quota.ResourceClaimContext(self._objects.list(DEVICE_CLASSES), pod, claims)
+        charge = QuotaCharge(request, self._clock.now(), around)
         stored = self._objects.list(QUOTAS, request.namespace)
         parts = [(one, part) for one in stored if (part := charge.part_of(one))]
         charge.demand(self._demands, stored)
@@ -96,7 +96,7 @@ class ResourceQuota(Plugin):
                     await self._add(taken, its_part, -1)
                 raise
 
-    async def _add(self, stored: Obj, part: Amounts, sign: int, charge: "Charge | None" = None) -> None:
+    async def _add(self, stored: Obj, part: ResourceList, sign: int, charge: "QuotaCharge | None" = None) -> None:
         def change(current: Obj) -> Obj:
             if charge is not None:
                 charge.check(current, part)
@@ -139,16 +139,16 @@ class ResourceQuota(Plugin):
                     future.set_exception(failures[change]) if change in failures else future.set_result(None)
 
 
-class Charge:
+class QuotaCharge:
     """What one request adds to the usage, and whether a quota has room for it."""
 
-    def __init__(self, request: AdmissionRequest, now: float, around: quota.Around) -> None:
+    def __init__(self, request: AdmissionRequest, now: float, around: quota.ResourceClaimContext) -> None:
         self._request = request
         self._kind = (request.info.group, request.info.plural)
         self._new = quota.usage(*self._kind, request.new, now, around)
         self._old = quota.usage(*self._kind, request.old, now) if request.old is not None else {}
 
-    def part_of(self, stored: Obj) -> Amounts:
+    def part_of(self, stored: Obj) -> ResourceList:
         """The part of the charge that this quota counts. Raises StatusError 403 if the pod lacks a request or limit
         that the quota demands, or if the present usage is unknown.
         """
@@ -159,11 +159,13 @@ class Charge:
         name = stored["metadata"]["name"]
         hard = [key for key in limits if quota.concerns(*self._kind, key)]
         if self._kind == (CORE, "pods"):
-            lacking = quota.unnamed(hard, self._request.new)
+            lacking = quota.missing_resources(hard, self._request.new)
             if lacking:
-                raise refuse(self._request, f"failed quota: {name}: must specify {lacking}")
+                raise admission_denied(self._request, f"failed quota: {name}: must specify {lacking}")
         if any(key not in (status.get("used") or {}) for key in hard):
-            raise refuse(self._request, f"status unknown for quota: {name}, resources: {','.join(sorted(hard))}")
+            raise admission_denied(
+                self._request, f"status unknown for quota: {name}, resources: {','.join(sorted(hard))}"
+            )
         counted_before = self._request.old is not None and quota.covers(stored, limits, *self._kind, self._request.old)
         before = self._old if counted_before else {}
         added = {key: self._new.get(key, quota.ZERO) - before.get(key, quota.ZERO) for key in hard}
@@ -179,14 +181,14 @@ class Charge:
         covered = {key for one, limits in hard if quota.covers(one, limits, *kind, new) for key in limits}
         used = {key for key, amount in self._new.items() if amount > quota.ZERO} - covered
         if missing := sorted(key for key in used if any(part in key for one in own for part in one.matchContains)):
-            raise refuse(self._request, f"insufficient quota to consume: {','.join(missing)}")
+            raise admission_denied(self._request, f"insufficient quota to consume: {','.join(missing)}")
         there = {scope["scopeName"] for one in quotas for scope in quota.matching(*kind, quota.scopes(one), new)}
         wanted = [scope for one in own for scope in quota.matching(*kind, to_builtins(one.matchScopes), new)]
         if lacking := [scope for scope in wanted if scope["scopeName"] not in there]:
             shown = [f"{{{one['scopeName']} {one['operator']} [{' '.join(one['values'])}]}}" for one in lacking]
-            raise refuse(self._request, f"insufficient quota to match these scopes: [{' '.join(shown)}]")
+            raise admission_denied(self._request, f"insufficient quota to match these scopes: [{' '.join(shown)}]")
 
-    def check(self, stored: Obj, part: Amounts) -> None:
+    def check(self, stored: Obj, part: ResourceList) -> None:
         """Raises StatusError 403 if the quota would be exceeded. Drivers' status updates are charged but
         never denied.
         """
@@ -197,7 +199,7 @@ class Charge:
         exceeded = sorted(key for key in part if key in hard and used.get(key, quota.ZERO) + part[key] > hard[key])
         if exceeded:
             shown = [",".join(f"{key}={each.get(key, quota.ZERO)}" for key in exceeded) for each in (part, used, hard)]
-            raise refuse(
+            raise admission_denied(
                 self._request,
                 f"exceeded quota: {stored['metadata']['name']}, requested: {shown[0]}, used: {shown[1]}, "
                 f"limited: {shown[2]}",
@@ -213,5 +215,5 @@ def _is_charged(request: AdmissionRequest) -> bool:
         changes_scope = (ends[0] is None) is not (ends[1] is None)
         return request.subresource == "resize" or (not request.subresource and changes_scope)
     if kind == quota.CLAIMS and request.subresource == "status":
-        return not quota.is_counted_alike(request.old or {}, request.obj or {})
+        return not quota.has_same_usage(request.old or {}, request.obj or {})
     return not request.subresource and kind in ON_UPDATE

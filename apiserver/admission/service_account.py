@@ -5,16 +5,16 @@ from typing import Any
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError, not_found
-from apiserver.admission.chain import PODS, Parts, Plugin, refuse
+from apiserver.admission.chain import PODS, Plugin, PluginDependencies, admission_denied
 from apiserver.authz import references
-from apiserver.ports import AdmissionRequest, Operation
+from apiserver.interfaces import AdmissionRequest, Operation
 from component_base.flags import parse_boolean
 from component_base.rng import suffix
 from kinds.resources import require
 
 ACCOUNTS = require("v1", "serviceaccounts")
 DEFAULT_ACCOUNT = "default"
-TOKEN_FOLDER = "/var/run/secrets/kubernetes.io/serviceaccount"
+TOKEN_MOUNT_PATH = "/var/run/secrets/kubernetes.io/serviceaccount"
 VOLUME = "kube-api-access"
 ENFORCE_ANNOTATION = "kubernetes.io/enforce-mountable-secrets"
 ATTEMPTS = 10  # to find the default account, which a controller creates a moment after its namespace
@@ -24,7 +24,7 @@ class ServiceAccount(Plugin):
     handles = PODS
     subresources = frozenset({"", "ephemeralcontainers"})
 
-    def __init__(self, parts: Parts) -> None:
+    def __init__(self, parts: PluginDependencies) -> None:
         super().__init__(parts)
         self._rng = parts.rng
 
@@ -60,7 +60,7 @@ class ServiceAccount(Plugin):
         name = pod["spec"].get("serviceAccountName")
         if not name:
             why = f"no service account specified for pod {request.namespace}/{pod['metadata'].get('name', '')}"
-            raise refuse(request, why)
+            raise admission_denied(request, why)
         account = await self._account(request, name)
         if enforces_secrets(account):
             spec = pod["spec"]
@@ -77,11 +77,11 @@ class ServiceAccount(Plugin):
             try:
                 found = await self._objects.get_latest(ACCOUNTS, request.namespace, name)
             except StatusError as error:
-                raise refuse(request, f"{failed}: {error.message}") from error
+                raise admission_denied(request, f"{failed}: {error.message}") from error
             if found is not None:
                 return found
         absent = not_found("serviceaccount", "", name).message
-        raise refuse(request, f"{failed}: {absent}")
+        raise admission_denied(request, f"{failed}: {absent}")
 
     def _mount_token(self, spec: dict[str, Any]) -> None:
         volumes = spec.get("volumes") or []
@@ -90,9 +90,9 @@ class ServiceAccount(Plugin):
         mounted = False
         for container in (*(spec.get("initContainers") or ()), *(spec.get("containers") or ())):
             mounts = container.get("volumeMounts") or []
-            if any(mount.get("mountPath") == TOKEN_FOLDER for mount in mounts):
+            if any(mount.get("mountPath") == TOKEN_MOUNT_PATH for mount in mounts):
                 continue
-            mount = {"name": name, "readOnly": True, "mountPath": TOKEN_FOLDER}
+            mount = {"name": name, "readOnly": True, "mountPath": TOKEN_MOUNT_PATH}
             container["volumeMounts"] = [*mounts, mount]
             mounted = True
         if mounted and not present:
@@ -121,13 +121,13 @@ def check_mirror(request: AdmissionRequest, pod: Obj) -> None:
     """Denies mirror pods that reference API objects, since the node would gain permission to read them."""
     spec = pod.get("spec") or {}
     if spec.get("serviceAccountName"):
-        raise refuse(request, "a mirror pod may not reference service accounts")
+        raise admission_denied(request, "a mirror pod may not reference service accounts")
     if references.names(pod, "secrets"):
-        raise refuse(request, "a mirror pod may not reference secrets")
+        raise admission_denied(request, "a mirror pod may not reference secrets")
     for volume in spec.get("volumes") or ():
         for source in (volume.get("projected") or {}).get("sources") or ():
             if source.get("serviceAccountToken") is not None:
-                raise refuse(request, "a mirror pod may not use ServiceAccountToken volume projections")
+                raise admission_denied(request, "a mirror pod may not use ServiceAccountToken volume projections")
 
 
 def enforces_secrets(account: Obj) -> bool:
@@ -147,4 +147,6 @@ def limit_secrets(request: AdmissionRequest, account: Obj, containers: Iterable[
     pulls, own = ({one.get("name") for one in holder.get("imagePullSecrets") or ()} for holder in (spec, account))
     if lacking := lacking | (pulls - own):
         names = ", ".join(map(str, lacking))
-        raise refuse(request, f"service account {account['metadata']['name']} does not reference the secrets {names}")
+        raise admission_denied(
+            request, f"service account {account['metadata']['name']} does not reference the secrets {names}"
+        )

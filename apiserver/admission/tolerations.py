@@ -8,12 +8,12 @@ import msgspec
 
 from apimachinery import Obj, errors
 from apimachinery.fields import Path, aggregate
-from apiserver.admission.chain import PODS, Parts, Plugin
+from apiserver.admission.chain import PODS, Plugin, PluginDependencies
 from apiserver.admission.namespaces import find_namespace
-from apiserver.ports import AdmissionRequest, Operation
-from kinds.parts.amounts import is_extended
+from apiserver.interfaces import AdmissionRequest, Operation
+from kinds.parts.resource_validation import is_extended
 from kinds.podspec import node_matching, placement, resources
-from serving.config_file import Strict, decode
+from serving.config_file import StrictConfig, decode
 
 NOT_READY = "node.kubernetes.io/not-ready"
 UNREACHABLE = "node.kubernetes.io/unreachable"
@@ -24,7 +24,7 @@ class DefaultTolerationSeconds(Plugin):
 
     handles = PODS
 
-    def __init__(self, parts: Parts) -> None:
+    def __init__(self, parts: PluginDependencies) -> None:
         super().__init__(parts)
         self._seconds = {
             NOT_READY: parts.values["default-not-ready-toleration-seconds"],
@@ -77,7 +77,7 @@ class Toleration(node_matching.Toleration, frozen=True):
 _Place = tuple[str, str, str, str]
 
 
-class Wider:
+class TolerationSet:
     """A set of tolerations, indexed to find a superset of a given toleration: same taints, for at least as long."""
 
     def __init__(self, tolerations: Iterable[Toleration]) -> None:
@@ -131,7 +131,7 @@ def tolerations_of(holder: Obj) -> list[Toleration]:
 def merge(tolerations: Iterable[Toleration]) -> list[dict[str, Any]]:
     """Returns the tolerations as JSON objects, without duplicates and without any that a broader one covers."""
     listed = dict.fromkeys(tolerations)
-    wider = Wider(listed)
+    wider = TolerationSet(listed)
     return msgspec.to_builtins([one for one in listed if not wider.exceeds(one)])
 
 
@@ -142,7 +142,7 @@ ALLOWED = "scheduler.alpha.kubernetes.io/tolerationsWhitelist"
 MEMORY_PRESSURE = Toleration("node.kubernetes.io/memory-pressure", "Exists", effect="NoSchedule")
 
 
-class Configuration(Strict, frozen=True):
+class Configuration(StrictConfig, frozen=True):
     """PodTolerationRestriction's cluster-wide settings, for namespaces without the annotations."""
 
     apiVersion: str
@@ -181,7 +181,7 @@ class PodTolerationRestriction(Plugin):
     async def validate(self, request: AdmissionRequest) -> None:
         present = tolerations_of(request.new["spec"])
         allowed = await self._annotated(request, ALLOWED, self._allowed_everywhere) if present else []
-        if allowed and not all(map(Wider(allowed).covers, present)):
+        if allowed and not all(map(TolerationSet(allowed).covers, present)):
             scope = "cluster" if allowed is self._allowed_everywhere else "namespace"
             whose = "pod tolerations (possibly merged with namespace default tolerations)"
             raise errors.bad_request(f"{whose} conflict with its {scope} whitelist")

@@ -8,22 +8,29 @@ from typing import TYPE_CHECKING, ClassVar
 from apimachinery import errors
 from apimachinery.errors import StatusError
 from apimachinery.patch import json_patch
-from apiserver.admission import webhook_records
-from apiserver.admission.chain import Parts, Plugin, refuse
-from apiserver.admission.seen_objects import Turn, encoded, in_namespace, replace, seen_as, selects
-from apiserver.ports import AdmissionRequest, Operation
+from apiserver.admission import webhook_telemetry
+from apiserver.admission.chain import Plugin, PluginDependencies, admission_denied
+from apiserver.admission.versioned_objects import (
+    ReinvocationState,
+    encoded,
+    in_namespace,
+    objects_in_version,
+    replace,
+    selects,
+)
+from apiserver.interfaces import AdmissionRequest, Operation
 from apiserver.request.metrics import waited
-from apiserver.webhooks import review
-from apiserver.webhooks.client import WebhookError, hook_of
-from apiserver.webhooks.hooks import Hooks, Invocation, Webhook, asked_of
+from apiserver.webhooks import admission_review as review
+from apiserver.webhooks.client import WebhookError, parse_client_config
+from apiserver.webhooks.matching import Invocation, Webhook, WebhookIndex, rule_attributes
 
 if TYPE_CHECKING:
-    from apiserver.webhooks.callers import Callers
+    from apiserver.webhooks.credentials import WebhookCredentials
 
 log = logging.getLogger(__name__)
 
 
-class CallFailed(Exception):
+class WebhookCallError(Exception):
     """The webhook call failed or its response was invalid; its failurePolicy decides what happens."""
 
     def __init__(self, hook: Webhook, why: str) -> None:
@@ -40,13 +47,13 @@ class Webhooks(Plugin):
     operations = frozenset(Operation)
     subresources = None
 
-    def __init__(self, parts: Parts) -> None:
+    def __init__(self, parts: PluginDependencies) -> None:
         super().__init__(parts)
-        self._hooks = Hooks(parts.objects, self.told_by[1], parts.catalog)
+        self._hooks = WebhookIndex(parts.objects, self.told_by[1], parts.catalog)
         self.listeners = self._hooks.listeners
         self._client = parts.webhooks
         #: Client credentials for webhooks, if the admission configuration names a kubeconfig.
-        self.callers: Callers | None = None
+        self.callers: WebhookCredentials | None = None
 
     async def _concerns(self, invocation: Invocation, request: AdmissionRequest) -> bool:
         """Whether selectors and match conditions fit; rules were checked before. Raises StatusError 404, 403."""
@@ -56,38 +63,42 @@ class Webhooks(Plugin):
         if not hook.conditions:
             return True
         # Imported late: most clusters have no match conditions, and CEL is large.
-        from apiserver.admission.policies.bindings import Answers, bindings, settled
+        from apiserver.admission.policies.cel_variables import AuthorizerCache, bindings, evaluate_with_authorizer
 
-        answers = Answers(self._authorizer)
-        known = bindings(request, invocation.info, *await seen_as(invocation.info, request), answers)
+        answers = AuthorizerCache(self._authorizer)
+        known = bindings(request, invocation.info, *await objects_in_version(invocation.info, request), answers)
         conditions = hook.compiled_conditions
-        found = await settled(lambda: conditions.evaluate(known, fail=not hook.ignore_failures), answers)
+        found = await evaluate_with_authorizer(
+            lambda: conditions.evaluate(known, fail=not hook.ignore_failures), answers
+        )
         if found.error:
             log.warning("match conditions of webhook %s failed, the request is refused: %s", hook.name, found.error)
-            raise refuse(request, found.error)
+            raise admission_denied(request, found.error)
         return found.matches
 
     async def _call(
         self, invocation: Invocation, request: AdmissionRequest, mutating: bool
     ) -> review.AdmissionResponse:
-        """The verdict. Raises CallFailed, or StatusError for a dry run if the webhook has side effects."""
+        """The verdict. Raises WebhookCallError, or StatusError for a dry run if the webhook has side effects."""
         hook = invocation.hook
         if request.dry_run and hook.side_effects not in ("None", "NoneOnDryRun"):
             raise errors.bad_request(f'admission webhook "{hook.name}" does not support dry run')
         try:
-            admission_review = review.review_of(request, invocation, *await seen_as(invocation.info, request))
-        except (review.BadReview, ValueError) as error:
-            raise CallFailed(hook, f"could not create admission objects: {error}") from error
+            admission_review = review.review_of(
+                request, invocation, *await objects_in_version(invocation.info, request)
+            )
+        except (review.InvalidReviewError, ValueError) as error:
+            raise WebhookCallError(hook, f"could not create admission objects: {error}") from error
         try:
-            target = hook_of(hook.client_config)
+            target = parse_client_config(hook.client_config)
             timeout = min(hook.timeout, request.patience)
             body = await self._client.call(target, admission_review.body, timeout, callers=self.callers)
         except WebhookError as error:
-            raise CallFailed(hook, f"failed to call webhook: {error}") from error
+            raise WebhookCallError(hook, f"failed to call webhook: {error}") from error
         try:
             response = review.read(admission_review, body, mutating)
-        except review.BadReview as error:
-            raise CallFailed(hook, f"received invalid webhook response: {error}") from error
+        except review.InvalidReviewError as error:
+            raise WebhookCallError(hook, f"received invalid webhook response: {error}") from error
         request.warnings.extend(response.warnings)
         for key, value in response.annotations.items():
             request.annotations.setdefault(f"{hook.name}/{key}", value)
@@ -111,12 +122,12 @@ class Webhooks(Plugin):
                 raise review.denial(hook.name, response.result)
             if then is not None:
                 await then(response)
-        except CallFailed as error:
+        except WebhookCallError as error:
             code = 500
             if hook.ignore_failures:
                 log.warning("%s; its failure policy lets the request pass", error)
-                webhook_records.failed_open.add(hook.name, self.kind)
-                webhook_records.note_failure(request, self.noted_as, index, hook)
+                webhook_telemetry.failed_open.add(hook.name, self.kind)
+                webhook_telemetry.note_failure(request, self.noted_as, index, hook)
                 return
             log.warning("%s; the request is refused", error)
             error_type = "calling_webhook_error"
@@ -127,27 +138,27 @@ class Webhooks(Plugin):
         finally:
             seconds = self._clock.monotonic() - started
             waited(seconds)
-            webhook_records.observe(hook.name, self.kind, request.operation.value, seconds, code, error_type)
+            webhook_telemetry.observe(hook.name, self.kind, request.operation.value, seconds, code, error_type)
 
 
 class MutatingWebhooks(Webhooks):
     name = "MutatingAdmissionWebhook"
     told_by = ("admissionregistration.k8s.io", "mutatingwebhookconfigurations")
     kind = "admit"
-    noted_as = webhook_records.MUTATING
+    noted_as = webhook_telemetry.MUTATING
 
     async def mutate(self, request: AdmissionRequest) -> None:
-        candidates = self._hooks.candidates(asked_of(request))
+        candidates = self._hooks.candidates(rule_attributes(request))
         if not candidates:
             return
-        turn: Turn = request.memory.setdefault(self.name, Turn())
+        turn: ReinvocationState = request.memory.setdefault(self.name, ReinvocationState())
         turn.begin(request)
         for index, invocation in enumerate(candidates):
             hook = invocation.hook
             if not await self._concerns(invocation, request) or (request.again and hook.key not in turn.due):
                 continue
             if await self._change(invocation, request, index):
-                turn.all_again()
+                turn.reinvoke_all()
                 request.changed = True
             if hook.reinvoke:
                 turn.called.add(hook.key)
@@ -166,7 +177,7 @@ class MutatingWebhooks(Webhooks):
             await self._ask(invocation, request, index, then)
             changed = encoded(request.obj) != before
         finally:
-            webhook_records.note_mutation(request, index, invocation.hook, patch, changed)
+            webhook_telemetry.note_mutation(request, index, invocation.hook, patch, changed)
         return changed
 
 
@@ -174,10 +185,10 @@ class ValidatingWebhooks(Webhooks):
     name = "ValidatingAdmissionWebhook"
     told_by = ("admissionregistration.k8s.io", "validatingwebhookconfigurations")
     kind = "validating"
-    noted_as = webhook_records.VALIDATING
+    noted_as = webhook_telemetry.VALIDATING
 
     async def validate(self, request: AdmissionRequest) -> None:
-        candidates = self._hooks.candidates(asked_of(request))
+        candidates = self._hooks.candidates(rule_attributes(request))
         concerned = [(one, at) for at, one in enumerate(candidates) if await self._concerns(one, request)]
         if len(concerned) == 1:
             await self._ask(concerned[0][0], request, concerned[0][1])
@@ -192,22 +203,24 @@ class ValidatingWebhooks(Webhooks):
 
 
 async def apply(invocation: Invocation, request: AdmissionRequest, answer: review.AdmissionResponse) -> None:
-    """Applies the webhook's patch in place. Raises CallFailed, or StatusError 500 for a patch that does not fit."""
+    """Applies the webhook's patch in place. Raises WebhookCallError, or StatusError 500 for a patch that
+    does not fit.
+    """
     hook = invocation.hook
     if not answer.patch:
         return
     try:
         operations, _ = json_patch.decode(answer.patch)
     except StatusError as error:
-        raise CallFailed(hook, f"received undecodable patch in webhook response: {error.message}") from None
+        raise WebhookCallError(hook, f"received undecodable patch in webhook response: {error.message}") from None
     if not operations:
         return
     if request.obj is None:
         why = "attempted to modify the object, which is not supported for this operation"
         raise errors.internal(f'admission webhook "{hook.name}" {why}')
     if answer.patch_type != "JSONPatch":
-        raise CallFailed(hook, f'unsupported patch type "{answer.patch_type}"')
-    seen, _ = await seen_as(invocation.info, request)
+        raise WebhookCallError(hook, f'unsupported patch type "{answer.patch_type}"')
+    seen, _ = await objects_in_version(invocation.info, request)
     try:
         patched = json_patch.apply(seen, operations)
     except json_patch.PatchError as error:

@@ -13,20 +13,20 @@ from msgspec import Struct
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
-from apiserver.aggregation.backends import APISERVICES, AggregatedServer, Backends
-from apiserver.aggregation.forwarding import BackendTransport, Unreachable
-from apiserver.ports import Objects, User
+from apiserver.aggregation.backends import APISERVICES, AggregatedServer, APIServiceIndex
+from apiserver.aggregation.forwarding import BackendTransport, BackendUnreachableError
+from apiserver.interfaces import Objects, User
 from apiserver.registry.metadata import with_changed_condition
-from apiserver.webhooks.services import SERVICE_LABEL, SERVICES, SLICES
+from apiserver.webhooks.service_resolver import SERVICE_LABEL, SERVICES, SLICES
 from component_base.clock import Clock
-from component_base.tallies import Counter, Gauge
+from component_base.metric_types import Counter, Gauge
 from kinds.apiregistration.api_service import LOCAL
 
 log = logging.getLogger(__name__)
 
-ASK_SECONDS = 30.0
+CHECK_INTERVAL_SECONDS = 30.0
 FIRST_RETRY_SECONDS = 1.0
-ANSWER_SECONDS = 5.0
+TIMEOUT_SECONDS = 5.0
 #: Requests are spread over several endpoints: the server is available if one of them responds.
 ATTEMPTS = 5
 AGGREGATOR = User("system:kube-aggregator", ("system:masters",))
@@ -64,7 +64,7 @@ def _serves(one: Obj, port_name: str) -> bool:
     return ready and any((port.get("name") or "") == port_name and port.get("port") for port in one.get("ports") or ())
 
 
-class _Seen(Struct):
+class _LastCheck(Struct):
     """The state of the caches when the server was last probed."""
 
     fingerprint: tuple[object, ...]
@@ -72,15 +72,15 @@ class _Seen(Struct):
     retry: float
 
 
-class Availability:
+class AvailabilityController:
     """Probes extension API servers and maintains the `Available` condition of their APIServices."""
 
-    def __init__(self, objects: Objects, backends: Backends, transport: BackendTransport, clock: Clock) -> None:
+    def __init__(self, objects: Objects, backends: APIServiceIndex, transport: BackendTransport, clock: Clock) -> None:
         self._objects = objects
         self._backends = backends
         self._transport = transport
         self._clock = clock
-        self._seen: dict[str, _Seen] = {}
+        self._seen: dict[str, _LastCheck] = {}
         #: Each server has a task of its own while it is checked, since it may hang.
         self._checking: set[str] = set()
         metric = "aggregator_unavailable_apiservice"
@@ -127,18 +127,21 @@ class Availability:
         fingerprint = self._fingerprint(backend)
         condition = unreachable(backend, *self._known(backend)) or await self._ask(backend)
         before = self._seen.get(backend.name)
-        retry = ASK_SECONDS
+        retry = CHECK_INTERVAL_SECONDS
         if condition["reason"] == "FailedDiscoveryCheck":
-            retry = min(ASK_SECONDS, before.retry * 2 if before and before.retry < ASK_SECONDS else FIRST_RETRY_SECONDS)
-        self._seen[backend.name] = _Seen(fingerprint, self._clock.monotonic() + retry, retry)
+            retry = min(
+                CHECK_INTERVAL_SECONDS,
+                before.retry * 2 if before and before.retry < CHECK_INTERVAL_SECONDS else FIRST_RETRY_SECONDS,
+            )
+        self._seen[backend.name] = _LastCheck(fingerprint, self._clock.monotonic() + retry, retry)
         await self._write(backend.name, condition)
         self._checking.remove(backend.name)
         self._backends.touched.set()
 
     async def _ask(self, backend: AggregatedServer) -> Obj:
-        if not (problem := await self._ask_once(backend)):
+        if not (problem := await self._probe_discovery(backend)):
             return PASSED
-        asking = [asyncio.ensure_future(self._ask_once(backend)) for _ in range(ATTEMPTS - 1)]
+        asking = [asyncio.ensure_future(self._probe_discovery(backend)) for _ in range(ATTEMPTS - 1)]
         try:
             for one in asyncio.as_completed(asking):
                 if not (problem := await one):
@@ -149,13 +152,13 @@ class Availability:
             await asyncio.gather(*asking, return_exceptions=True)
         return available("False", "FailedDiscoveryCheck", problem)
 
-    async def _ask_once(self, backend: AggregatedServer) -> str:
+    async def _probe_discovery(self, backend: AggregatedServer) -> str:
         try:
             url = f"https://{self._transport.resolve(backend).authority}{backend.path}"
-            response = await self._transport.get(backend, backend.path, AGGREGATOR, ANSWER_SECONDS)
+            response = await self._transport.get(backend, backend.path, AGGREGATOR, TIMEOUT_SECONDS)
         except StatusError as error:
             return error.message
-        except Unreachable as error:
+        except BackendUnreachableError as error:
             return f"failing or missing response from {url}: {error}"
         bad = f"failing or missing response from {url}: bad status from {url}: {response.status_code}"
         return "" if response.is_success else bad

@@ -15,8 +15,8 @@ from apimachinery.conditions import is_true
 from apimachinery.errors import StatusError
 from apimachinery.gvk import version_rank
 from apiserver.catalog import DYNAMIC_PRIORITY, Catalog
-from apiserver.ports import Objects
-from apiserver.webhooks.services import SERVICE_LABEL, SERVICES, SLICES
+from apiserver.interfaces import Objects
+from apiserver.webhooks.service_resolver import SERVICE_LABEL, SERVICES, SLICES
 from component_base.clock import Clock
 from kinds.resources import GROUP_VERSIONS, require
 
@@ -56,7 +56,7 @@ class AggregatedServer(Struct, frozen=True):
         return f"/apis/{self.group}/{self.version}" if self.group else f"/api/{self.version}"
 
 
-class Backends:
+class APIServiceIndex:
     """An index of the APIServices that are backed by a Service."""
 
     def __init__(self, objects: Objects) -> None:
@@ -170,7 +170,7 @@ UNSTABLE_VERSION_PRIORITY, CUSTOM_VERSION_PRIORITY = 1, 100
 RETRY_SECONDS = 1.0
 
 
-def wanted(catalog: Catalog) -> dict[str, Obj]:
+def desired_api_services(catalog: Catalog) -> dict[str, Obj]:
     """Returns the desired APIServices for all local group versions but apiregistration.k8s.io, keyed by name."""
     found = {}
     builtin = {(one.group, one.version): one for one in GROUP_VERSIONS}
@@ -210,7 +210,7 @@ def superfluous(present: Obj, names: set[str], starting: bool) -> bool:
     return present["metadata"]["name"] not in names and (managed == ALWAYS or (managed == ON_START and starting))
 
 
-class Registration:
+class AutoRegisterController:
     """Maintains an APIService for every built-in and CRD group version."""
 
     def __init__(self, objects: Objects, catalog: Catalog, clock: Clock) -> None:
@@ -238,7 +238,7 @@ class Registration:
             await self._changed.wait()
 
     async def _sync(self, starting: bool) -> None:
-        needed = wanted(self._catalog)
+        needed = desired_api_services(self._catalog)
         for name, obj in needed.items():
             present = self._objects.get(APISERVICES, "", name)
             if present is None:

@@ -10,38 +10,40 @@ from urllib.parse import quote
 
 from apimachinery.errors import StatusError
 from apiserver.aggregation.backends import AggregatedServer
-from apiserver.ports import User
+from apiserver.interfaces import User
 from apiserver.proxy import forward
-from apiserver.proxy.forward import Headers, join, while_present
+from apiserver.proxy.forward import Headers, join, until_disconnect
 from apiserver.proxy.target import DIAL_SECONDS, ProxyTarget, TlsClients
-from apiserver.request.exchange import TEXT, Exchange
-from apiserver.request.head import uri_of
-from apiserver.webhooks.services import Address, ServiceResolver, describe
+from apiserver.request.exchange import TEXT, HttpExchange
+from apiserver.request.request_info import uri_of
+from apiserver.webhooks.service_resolver import Address, ServiceResolver, describe
 from component_base import server_trust
 from component_base.late_httpx import httpx
 from component_base.size_limits import read_response
 from serving.byte_streams import BackendStream, dial
-from serving.client_certificates import HeaderNames
+from serving.client_certificates import RequestHeaderConfig
 
 _OPTIONS = [(b"x-content-type-options", b"nosniff")]
 
 
-class Forwarder:
-    def __init__(self, transport: BackendTransport, believed: HeaderNames, reject_redirects: bool = True) -> None:
+class AggregatorProxy:
+    def __init__(
+        self, transport: BackendTransport, believed: RequestHeaderConfig, reject_redirects: bool = True
+    ) -> None:
         """`believed` names the front-proxy identity headers; they are stripped from the client's request."""
         self._transport = transport
         self._reject_redirects = reject_redirects
         self._names = frozenset(name.encode() for name in (*believed.username, *believed.uid, *believed.group))
         self._prefixes = tuple(prefix.encode() for prefix in believed.extra_prefix)
 
-    async def __call__(self, backend: AggregatedServer, exchange: Exchange) -> None:
+    async def __call__(self, backend: AggregatedServer, exchange: HttpExchange) -> None:
         """Forwards a request that is authenticated and authorised; headers tell the other server who the user is."""
         try:
             address = self._transport.resolve(backend) if backend.available else None
         except StatusError:
             address = None
         if address is None:
-            await refuse(exchange, "service unavailable")
+            await respond_unavailable(exchange, "service unavailable")
             return
         headers = exchange.scope["headers"]
         exchange.scope = {**exchange.scope, "headers": [one for one in headers if not self._claims(one[0].lower())]}
@@ -55,21 +57,21 @@ class Forwarder:
                 await join(far, exchange.scope, target, identity(exchange.user))
             else:
                 await self._forward(backend, target, exchange)
-        except Unreachable as error:
-            await refuse(exchange, f"error trying to reach service: {error}")
+        except BackendUnreachableError as error:
+            await respond_unavailable(exchange, f"error trying to reach service: {error}")
 
     def _claims(self, name: bytes) -> bool:
         """Whether the header would tell the other server who the user is."""
         return name in self._names or name.startswith(self._prefixes)
 
-    async def _forward(self, backend: AggregatedServer, target: ProxyTarget, exchange: Exchange) -> None:
+    async def _forward(self, backend: AggregatedServer, target: ProxyTarget, exchange: HttpExchange) -> None:
         client = await self._transport.client(backend)
         request = forward.request_to(client, target, exchange.scope, exchange.receive, identity(exchange.user))
         request.extensions["sni_hostname"] = backend.server_name
         try:
             response = await client.send(request, stream=True)
         except (httpx.TransportError, OSError) as error:
-            raise Unreachable(describe(error, target.authority, backend.server_name)) from error
+            raise BackendUnreachableError(describe(error, target.authority, backend.server_name)) from error
         if self._reject_redirects and 300 <= response.status_code < 400 and "location" in response.headers:
             # Clients would follow it with their credentials, to a host that the backend chooses.
             await response.aclose()
@@ -84,12 +86,12 @@ class Forwarder:
             await exchange.send(message)
 
         try:
-            await while_present(exchange.receive, forward.relay(response, send))
+            await until_disconnect(exchange.receive, forward.relay(response, send))
         finally:
             await response.aclose()
 
 
-async def refuse(exchange: Exchange, why: str) -> None:
+async def respond_unavailable(exchange: HttpExchange, why: str) -> None:
     await exchange.answer(503, f"{why}\n".encode(), TEXT, _OPTIONS)
 
 
@@ -99,7 +101,7 @@ IDLE_SECONDS = 90.0
 MAX_DOCUMENT_BYTES = 32 * 1024 * 1024
 
 
-class Unreachable(Exception):
+class BackendUnreachableError(Exception):
     """The extension API server did not respond; the message gives the cause."""
 
 
@@ -130,24 +132,28 @@ class BackendTransport(TlsClients):
         return self._services.resolve(backend.namespace, backend.service, backend.port)
 
     async def client(self, backend: AggregatedServer) -> httpx.AsyncClient:
-        """Returns the HTTP client for streaming requests. Raises `Unreachable` if the CA bundle is not valid PEM."""
+        """Returns the HTTP client for streaming requests. Raises `BackendUnreachableError` if the CA bundle is not
+        valid PEM.
+        """
         return (await self._to(backend))[1]
 
     async def open(self, backend: AggregatedServer, address: Address) -> BackendStream:
-        """Opens a raw TLS connection for an upgrade request. Raises `Unreachable`."""
+        """Opens a raw TLS connection for an upgrade request. Raises `BackendUnreachableError`."""
         context, _ = await self._to(backend)
         try:
             async with asyncio.timeout(DIAL_SECONDS):
                 return await dial(address.host, address.port, context, backend.server_name)
         except TimeoutError:
-            raise Unreachable(f"dial tcp {address.authority}: i/o timeout") from None
+            raise BackendUnreachableError(f"dial tcp {address.authority}: i/o timeout") from None
         except OSError as error:
-            raise Unreachable(describe(error, address.authority, backend.server_name)) from error
+            raise BackendUnreachableError(describe(error, address.authority, backend.server_name)) from error
 
     async def get(
         self, backend: AggregatedServer, path: str, user: User, seconds: float, headers: Mapping[str, str] | None = None
     ) -> httpx.Response:
-        """Sends a GET as `user` and reads the whole, size-limited response. Raises `Unreachable` or StatusError."""
+        """Sends a GET as `user` and reads the whole, size-limited response. Raises `BackendUnreachableError` or
+        StatusError.
+        """
         address = self.resolve(backend)
         client = await self.client(backend)
         url = f"https://{address.authority}{path}"
@@ -158,9 +164,11 @@ class BackendTransport(TlsClients):
             async with asyncio.timeout(seconds):
                 return await read_response(await client.send(request, stream=True), MAX_DOCUMENT_BYTES)
         except TimeoutError:
-            raise Unreachable(f'Get "{url}": context deadline exceeded') from None
+            raise BackendUnreachableError(f'Get "{url}": context deadline exceeded') from None
         except (httpx.RequestError, OSError) as error:
-            raise Unreachable(f'Get "{url}": {describe(error, address.authority, backend.server_name)}') from error
+            raise BackendUnreachableError(
+                f'Get "{url}": {describe(error, address.authority, backend.server_name)}'
+            ) from error
 
     async def _to(self, backend: AggregatedServer) -> tuple[ssl.SSLContext, httpx.AsyncClient]:
         def context() -> ssl.SSLContext:
@@ -172,4 +180,4 @@ class BackendTransport(TlsClients):
         try:
             return await self._tls((backend.authority, backend.verify, backend.server_name), context)
         except (OSError, ValueError) as error:
-            raise Unreachable(f"unable to load root certificates: {error}") from error
+            raise BackendUnreachableError(f"unable to load root certificates: {error}") from error

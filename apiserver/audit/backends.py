@@ -16,9 +16,9 @@ from apimachinery import Obj
 from apiserver.audit.log_file import RotatedFile, StandardOutput
 from apiserver.audit.policy import VERSION
 from apiserver.webhooks.client import WebhookError
-from apiserver.webhooks.reviews import ConfiguredServer
+from apiserver.webhooks.kubeconfig_client import KubeconfigWebhook
 from component_base.clock import Clock
-from component_base.tallies import Counter
+from component_base.metric_types import Counter
 from component_base.tasks import spawn, wait_at_most
 from component_base.token_buckets import TokenBuckets
 
@@ -26,11 +26,11 @@ log = logging.getLogger(__name__)
 
 #: For a webhook: how long a response may take, how often a batch is sent, and the factor by which the pause between
 #: tries grows.
-ANSWER_SECONDS, TRIES, PAUSE_FACTOR = 30.0, 5, 1.5
+TIMEOUT_SECONDS, TRIES, BACKOFF_FACTOR = 30.0, 5, 1.5
 #: How many batches may be under way: a server that is slow or away for a minute must not cost Events.
-MOST_SENDING = 100
+MAX_BATCHES_IN_FLIGHT = 100
 #: When the apiserver stops, waiting Events have this long to be written.
-LAST_SECONDS = 5.0
+FLUSH_TIMEOUT_SECONDS = 5.0
 
 
 class Truncation(Struct, frozen=True):
@@ -100,7 +100,7 @@ class BatchOptions(Struct, frozen=True):
 
 
 @dataclass(eq=False)
-class Batches:
+class BufferedBackend:
     """Keeps Events until a batch is full or has waited long enough; drops them when too many wait."""
 
     name: str
@@ -142,7 +142,7 @@ class Batches:
                 await wait_at_most(self.options.wait, self._full, self.clock)
             while self.options.per_second and not self._pace.take("", self.clock.monotonic()):
                 await self.clock.sleep(1 / self.options.per_second)
-            if len(self._sending) >= MOST_SENDING:
+            if len(self._sending) >= MAX_BATCHES_IN_FLIGHT:
                 await asyncio.wait(self._sending, return_when=asyncio.FIRST_COMPLETED)
             self._send()
 
@@ -171,7 +171,7 @@ class Batches:
             await asyncio.wait([self._running])
         while self._waiting:
             self._send()
-        late = (await asyncio.wait(self._sending, timeout=LAST_SECONDS))[1] if self._sending else ()
+        late = (await asyncio.wait(self._sending, timeout=FLUSH_TIMEOUT_SECONDS))[1] if self._sending else ()
         for one in late:
             one.cancel()
         if late:
@@ -179,14 +179,14 @@ class Batches:
         await self.end()
 
 
-class Webhook:
+class WebhookBackend:
     """Sends EventLists to the server that a kubeconfig names; retries a rejected batch, then drops it."""
 
     name = "webhook"
 
     def __init__(self, path: str, first_pause: float, clock: Clock) -> None:
         """Raises ValueError naming the file and what is wrong in it."""
-        self._server = ConfiguredServer(path, clock, ANSWER_SECONDS)
+        self._server = KubeconfigWebhook(path, clock, TIMEOUT_SECONDS)
         self._first_pause = first_pause
         self._clock = clock
         self.close = self._server.close
@@ -205,7 +205,7 @@ class Webhook:
             except WebhookError as error:
                 problem = str(error)
             if attempt + 1 < TRIES:
-                await self._clock.sleep(self._first_pause * PAUSE_FACTOR**attempt)
+                await self._clock.sleep(self._first_pause * BACKOFF_FACTOR**attempt)
         ERRORS.add(self.name, by=len(batch))
         log.error("audit webhook: %d events are lost: %s", len(batch), problem)
 

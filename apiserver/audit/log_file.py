@@ -30,7 +30,7 @@ log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class Keeping:
+class RotationPolicy:
     """At which size the file rotates, and how many old files are kept, for how many days; 0 means no limit."""
 
     #: Megabytes.
@@ -42,7 +42,7 @@ class Keeping:
 
 
 class RotatedFile:
-    def __init__(self, path: Path, keeping: Keeping, clock: Clock) -> None:
+    def __init__(self, path: Path, keeping: RotationPolicy, clock: Clock) -> None:
         """Raises OSError if it cannot be written."""
         self._path = path
         self._keeping = keeping
@@ -141,7 +141,7 @@ class RotatedFile:
 class BrokeredFile(RotatedFile):
     """A log that the supervisor opens and rotates. While the supervisor is down, the open file keeps growing."""
 
-    def __init__(self, broker: str, path: Path, keeping: Keeping, clock: Clock) -> None:
+    def __init__(self, broker: str, path: Path, keeping: RotationPolicy, clock: Clock) -> None:
         self._broker = broker
         self._next_length, self._retry_at = 0, float("-inf")
         self._timeout = BROKER_START_SECONDS

@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Any
 
 from apiserver.audit import policy
-from apiserver.audit.backends import Batches, BatchOptions, LogBackend, Truncation, Webhook
-from apiserver.audit.log_file import BROKER_VARIABLE, BrokeredFile, Keeping, RotatedFile, StandardOutput
+from apiserver.audit.backends import BatchOptions, BufferedBackend, LogBackend, Truncation, WebhookBackend
+from apiserver.audit.log_file import BROKER_VARIABLE, BrokeredFile, RotatedFile, RotationPolicy, StandardOutput
 from component_base.clock import Clock
 from component_base.flags import Values
 
@@ -16,7 +16,7 @@ from component_base.flags import Values
 @dataclass(frozen=True, slots=True)
 class Auditing:
     policy: policy.AuditPolicy
-    backends: Sequence[LogBackend | Batches]
+    backends: Sequence[LogBackend | BufferedBackend]
 
     async def close(self) -> None:
         for backend in self.backends:
@@ -44,19 +44,19 @@ def build(values: Values, clock: Clock) -> Auditing | None:
         chosen = policy.load(Path(path).read_text())
     except ValueError as error:
         raise ValueError(f"--audit-policy-file: loading audit policy file: {error}: from file {path}") from None
-    backends: list[LogBackend | Batches] = []
+    backends: list[LogBackend | BufferedBackend] = []
     if values["audit-log-path"]:
         backends.append(_log(values, clock))
     if values["audit-webhook-config-file"]:
-        hook = Webhook(values["audit-webhook-config-file"], values["audit-webhook-initial-backoff"], clock)
-        backends.append(Batches("webhook", hook.send, hook.close, *_batching(values, "webhook"), clock))
+        hook = WebhookBackend(values["audit-webhook-config-file"], values["audit-webhook-initial-backoff"], clock)
+        backends.append(BufferedBackend("webhook", hook.send, hook.close, *_batching(values, "webhook"), clock))
     return Auditing(chosen, tuple(backends))
 
 
-def _log(values: Values, clock: Clock) -> LogBackend | Batches:
+def _log(values: Values, clock: Clock) -> LogBackend | BufferedBackend:
     path = values["audit-log-path"]
     size, age, backups = (values[f"audit-log-{name}"] for name in ("maxsize", "maxage", "maxbackup"))
-    keeping = Keeping(size, age, backups, values["audit-log-compress"])
+    keeping = RotationPolicy(size, age, backups, values["audit-log-compress"])
     file: StandardOutput | RotatedFile
     if path == "-":
         file = StandardOutput()
@@ -69,7 +69,7 @@ def _log(values: Values, clock: Clock) -> LogBackend | Batches:
     backend = LogBackend(file, truncation, mode == "blocking-strict")
     if mode != "batch":
         return backend
-    return Batches("log", backend.send, backend.close, truncation, options, clock)
+    return BufferedBackend("log", backend.send, backend.close, truncation, options, clock)
 
 
 def _batching(values: Values, name: str) -> tuple[Truncation | None, BatchOptions]:

@@ -11,7 +11,7 @@ import msgspec
 import yaml
 from msgspec import Meta, Struct
 
-from apiserver.ports import Attributes, User
+from apiserver.interfaces import Attributes, User
 from kinds.rbac.rules import path_covers
 
 log = logging.getLogger(__name__)

@@ -11,9 +11,9 @@ from dataclasses import dataclass, field
 import orjson
 
 from apimachinery import Obj, timestamps
-from apimachinery.patch.managed import bare
+from apimachinery.patch.managed_fields import without_managed_fields
 from apiserver.audit.policy import LEVEL_NAMES, RECEIVED, VERSION, AuditDecision, Level
-from apiserver.ports import Attributes, User
+from apiserver.interfaces import Attributes, User
 
 MAX_USER_AGENT = 1024
 TRUNCATED = "...TRUNCATED"
@@ -21,7 +21,7 @@ TRUNCATED = "...TRUNCATED"
 PATCHES = "patch.webhook.admission.k8s.io/"
 NO_STATUS: Obj = {"metadata": {}, "status": "Success", "message": "Connection closed early", "code": 200}
 #: Stores an Event; returns False if that failed. The caller may change the objects in the Event afterwards.
-Take = Callable[[Obj], bool]
+EventSink = Callable[[Obj], bool]
 
 
 @dataclass(eq=False)
@@ -34,7 +34,7 @@ class AuditRecord:
     asked: Attributes
     #: Gives the present time.
     now: Callable[[], float]
-    take: Take
+    take: EventSink
     impersonated: User | None = None
     #: The verb that allowed that, if it is one for constrained impersonation.
     constraint: str = ""
@@ -51,7 +51,7 @@ class AuditRecord:
 
     # -- Data that arrive while the request is processed
 
-    def asked_object(self, obj: Obj) -> None:
+    def record_request_object(self, obj: Obj) -> None:
         """Notes the object in the request's body, and its name if the URL has none."""
         metadata = obj.get("metadata") or {}
         if self._reference is not None:
@@ -60,13 +60,13 @@ class AuditRecord:
         if self.level >= Level.REQUEST:
             self._body = orjson.dumps(_without_managed_fields(obj) if self.decision.omits_managed_fields else obj)
 
-    def asked_patch(self, body: bytes) -> None:
+    def record_request_patch(self, body: bytes) -> None:
         """Records a patch as the request object. Skips a non-JSON patch, which would corrupt the log line."""
         if self.level >= Level.REQUEST:
             with contextlib.suppress(orjson.JSONDecodeError):
                 self._body = orjson.dumps(orjson.loads(body))
 
-    def answered_object(self, body: bytes) -> None:
+    def record_response_object(self, body: bytes) -> None:
         """Records the JSON response body, if the audit level is RequestResponse."""
         if self.level < Level.REQUEST_RESPONSE:
             return
@@ -77,7 +77,7 @@ class AuditRecord:
         self._answer = body
 
     @property
-    def wants_answer(self) -> bool:
+    def needs_response_body(self) -> bool:
         """Whether the audit level includes the response body and it has not been recorded yet."""
         return self.level is Level.REQUEST_RESPONSE and not self._answer
 
@@ -173,9 +173,11 @@ def _address(text: str) -> str:
 
 def _without_managed_fields(obj: Obj) -> Obj:
     """Removes managedFields from an object, a list's items, or a Table's rows."""
-    stripped = dict(bare(obj))
+    stripped = dict(without_managed_fields(obj))
     if isinstance(items := obj.get("items"), list):
-        stripped["items"] = [bare(item) for item in items]
+        stripped["items"] = [without_managed_fields(item) for item in items]
     if obj.get("kind") == "Table" and isinstance(rows := obj.get("rows"), list):
-        stripped["rows"] = [{**row, "object": bare(row["object"])} if row.get("object") else row for row in rows]
+        stripped["rows"] = [
+            {**row, "object": without_managed_fields(row["object"])} if row.get("object") else row for row in rows
+        ]
     return stripped

@@ -6,23 +6,23 @@ the request-header CA, names its users in headers.
 
 from msgspec import Struct
 
-from apiserver.ports import Credentials, User
-from component_base.tallies import Durations
-from serving.client_certificates import AuthorityPool, HeaderNames, user_of
+from apiserver.interfaces import Credentials, User
+from component_base.metric_types import DurationHistogram
+from serving.client_certificates import ClientCaPool, RequestHeaderConfig, user_of
 
 _HOUR, _DAY = 3600, 86400
 #: The remaining lifetime of client certificates when they are used: alerts warn of those that nobody renews.
-_lifetimes = Durations(
+_lifetimes = DurationHistogram(
     "apiserver_client_certificate_expiration_seconds",
     "What clients' certificates have left to live, noted every few seconds for each that is in use",
     buckets=(0, _HOUR / 2, *(n * _HOUR for n in (1, 2, 6, 12)), *(n * _DAY for n in (1, 2, 4, 7, 30, 90, 180, 360))),
 )
 
 
-class ClientCertificates:
+class X509Authenticator:
     """Authenticates users by client certificates signed by a CA in `--client-ca-file`."""
 
-    def __init__(self, pool: AuthorityPool) -> None:
+    def __init__(self, pool: ClientCaPool) -> None:
         self._pool = pool
 
     async def authenticate(self, credentials: Credentials) -> User | None:
@@ -33,15 +33,15 @@ class ClientCertificates:
         return user_of(certificate, credentials.client_certificate)
 
 
-class RequestHeader(Struct, frozen=True):
+class RequestHeaderAuthenticator(Struct, frozen=True):
     """Authenticates a front proxy by its certificate, then reads the user from its headers.
 
     The chain has two instances. The first handles requests whose headers name a user. The last handles the rest, which
     it can only reject: ordinary clients are accepted earlier, so their certificates are not verified twice.
     """
 
-    pool: AuthorityPool
-    names: HeaderNames
+    pool: ClientCaPool
+    names: RequestHeaderConfig
     is_first: bool = True
 
     async def authenticate(self, credentials: Credentials) -> User | None:

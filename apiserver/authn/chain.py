@@ -14,8 +14,8 @@ from msgspec.structs import replace
 
 from apimachinery import errors
 from apimachinery.fields import aggregate
-from apiserver.ports import ANONYMOUS, Authenticator, Credentials, User
-from serving.client_certificates import CertificateRefused
+from apiserver.interfaces import ANONYMOUS, Authenticator, Credentials, User
+from serving.client_certificates import ClientCertificateError
 
 log = logging.getLogger(__name__)
 
@@ -23,7 +23,7 @@ AUTHENTICATED = "system:authenticated"
 UNAUTHENTICATED = "system:unauthenticated"
 
 
-class TokenRefused(Exception):
+class InvalidTokenError(Exception):
     """A credential is of a known kind but not valid. TokenReview may show the reasons, which never contain secrets."""
 
     def __init__(self, *reasons: str) -> None:
@@ -40,7 +40,8 @@ class TokenIdentity(Struct, frozen=True):
 
 class TokenAuthenticator(Protocol):
     async def authenticate_token(self, token: str, audiences: Sequence[str]) -> TokenIdentity | None:
-        """Returns the token's identity, or None if it is another type of token. Raises `TokenRefused` if it is invalid.
+        """Returns the token's identity, or None if it is another type of token. Raises `InvalidTokenError` if it is
+        invalid.
 
         Empty `audiences` means the apiserver's own.
         """
@@ -57,17 +58,17 @@ class TokenChain:
         for member in self._members:
             try:
                 identity = await member.authenticate_token(token, audiences)
-            except TokenRefused as refused:
+            except InvalidTokenError as refused:
                 failures += refused.reasons
                 continue
             if identity is not None:
                 return replace(identity, user=with_group(identity.user))
         if failures:
-            raise TokenRefused(*failures)
+            raise InvalidTokenError(*failures)
         return None
 
 
-class OwnAudience:
+class AudienceAgnosticAuthenticator:
     """Wraps authenticators of tokens without audiences: those are valid for this server only."""
 
     def __init__(self, tokens: TokenAuthenticator, audiences: Sequence[str]) -> None:
@@ -93,7 +94,7 @@ class BearerToken:
             return None
         identity = await self._tokens.authenticate_token(token, ())
         if identity is None:
-            raise TokenRefused("invalid bearer token")
+            raise InvalidTokenError("invalid bearer token")
         return identity.user
 
 
@@ -112,7 +113,10 @@ class RequestAuthenticator:
         for member in self.members:
             try:
                 user = await member.authenticate(credentials)
-            except (TokenRefused, CertificateRefused) as refusal:  # a later authenticator may still accept the client
+            except (
+                InvalidTokenError,
+                ClientCertificateError,
+            ) as refusal:  # a later authenticator may still accept the client
                 failures[str(refusal)] = None
                 continue
             if user is not None:

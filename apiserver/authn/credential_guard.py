@@ -1,8 +1,8 @@
 """Denials that precede all authorizers, and that no role overrides. They are additions to upstream."""
 
 from apiserver.authn.revocation import Revocations
-from apiserver.ports import Attributes, Objects
-from apiserver.storage.cache import DELETED, Change
+from apiserver.interfaces import Attributes, Objects
+from apiserver.storage.watch_cache import DELETED, Change
 from kinds.resources import require
 
 _AGENT_PREFIX, _AGENTS = "system:node-agent:", "system:node-agents"

@@ -17,7 +17,7 @@ from apimachinery.names import dns1123_subdomain
 from apiserver.authn.chain import UNAUTHENTICATED, with_group
 from apiserver.authn.service_account import group_names, split_username
 from apiserver.authz.denial import forbidden
-from apiserver.ports import ANONYMOUS, AccessDecision, Attributes, Authorizer, User, decided
+from apiserver.interfaces import ANONYMOUS, AccessDecision, Attributes, Authorizer, User, authorize_or_deny
 
 EXTRA_PREFIX = "impersonate-extra-"
 AUTHENTICATION_GROUP = "authentication.k8s.io"
@@ -28,7 +28,7 @@ NODE_NAME = "authentication.kubernetes.io/node-name"
 NODE_KEYS = "authentication.kubernetes.io/associated-node-keys"
 
 
-def wanted(headers: Mapping[str, str]) -> User | None:
+def requested_user(headers: Mapping[str, str]) -> User | None:
     """Parses the impersonation headers into a user, not yet authorized. Returns None if there are none.
 
     Raises StatusError 400 if groups, uid or extra come without a user.
@@ -67,7 +67,7 @@ def node_name(user: str) -> str:
     return name if name != user and not dns1123_subdomain(name) else ""
 
 
-def questions(requester: User, want: User, mode: str = "") -> list[Attributes]:
+def required_permissions(requester: User, want: User, mode: str = "") -> list[Attributes]:
     """Returns the authorization checks that an impersonation must pass; without `mode`, for the legacy verb."""
     verb, group = (f"impersonate:{mode}", AUTHENTICATION_GROUP) if mode else ("impersonate", "")
     ask = partial(Attributes, requester, verb, version="v1")
@@ -92,7 +92,7 @@ async def impersonate(request: Attributes, headers: Mapping[str, str], authorize
 
     Raises StatusError 400 or 403.
     """
-    want = wanted(headers)
+    want = requested_user(headers)
     if want is None:
         return request.user, ""
     first: StatusError | None = None
@@ -102,7 +102,7 @@ async def impersonate(request: Attributes, headers: Mapping[str, str], authorize
         except StatusError as refusal:
             first = first or refusal
         else:
-            return acting(want, mode), f"impersonate:{mode}" if mode else ""
+            return impersonated_user(want, mode), f"impersonate:{mode}" if mode else ""
     assert first is not None
     raise first
 
@@ -112,11 +112,11 @@ async def _allowed(request: Attributes, want: User, mode: str, authorizer: Autho
     requester = request.user
     if mode == ASSOCIATED:  # the same right covers all pods of an agent, on whichever node
         requester = replace(requester, extra={NODE_KEYS: tuple(sorted(requester.extra))})
-    checks = questions(requester, want, mode)
+    checks = required_permissions(requester, want, mode)
     if mode:
         checks.insert(0, replace(request, user=requester, verb=f"impersonate-on:{mode}:{request.verb}"))
     for attributes in checks:
-        verdict, reason = await decided(authorizer, attributes)
+        verdict, reason = await authorize_or_deny(authorizer, attributes)
         if verdict is not AccessDecision.ALLOW:
             raise forbidden(attributes, reason)
     if mode and (problem := _never(want)):
@@ -134,7 +134,7 @@ def _never(want: User) -> str:
     return ""
 
 
-def acting(want: User, mode: str) -> User:
+def impersonated_user(want: User, mode: str) -> User:
     """The impersonated user, with the groups that such a user always has."""
     account, groups = split_username(want.name), list(want.groups)
     if account is not None and not groups:

@@ -4,19 +4,25 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from apiserver.authn.certificates import ClientCertificates, RequestHeader
-from apiserver.authn.chain import BearerToken, OwnAudience, RequestAuthenticator, TokenAuthenticator, TokenChain
-from apiserver.authn.kept_tokens import VERSIONS, BootstrapTokens, TokenFile, TokenWebhook
+from apiserver.authn.certificates import RequestHeaderAuthenticator, X509Authenticator
+from apiserver.authn.chain import (
+    AudienceAgnosticAuthenticator,
+    BearerToken,
+    RequestAuthenticator,
+    TokenAuthenticator,
+    TokenChain,
+)
+from apiserver.authn.opaque_tokens import VERSIONS, BootstrapTokens, TokenFile, TokenWebhook
 from apiserver.authn.service_account import ServiceAccountTokens
-from apiserver.ports import Authenticator, Objects
-from apiserver.webhooks.reviews import ReviewClient
+from apiserver.interfaces import Authenticator, Objects
+from apiserver.webhooks.kubeconfig_client import ReviewClient
 from component_base import jwt
 from component_base.clock import Clock
 from component_base.flags import FlagSet, Values
-from serving.client_certificates import AuthorityPool, HeaderNames
+from serving.client_certificates import ClientCaPool, RequestHeaderConfig
 
 if TYPE_CHECKING:
-    from apiserver.authn.oidc.options import Issuers
+    from apiserver.authn.oidc.options import OidcAuthenticator
 
 
 def declare(flags: FlagSet) -> None:
@@ -53,26 +59,30 @@ def declare(flags: FlagSet) -> None:
     flags.mapping("oidc-required-claim", {}, "claims that a token must have, with their values")
 
 
-def issuers(values: Values, clock: Clock) -> "Issuers | None":
+def issuers(values: Values, clock: Clock) -> "OidcAuthenticator | None":
     """The issuers of OpenID Connect; None if no flag names any. Raises OSError, or ValueError that names the flag."""
     if not values["authentication-config"] and not any(values.given(name) for name in values if name[:5] == "oidc-"):
         return None
-    from apiserver.authn.oidc.options import Issuers  # brings the expression language, which takes a while to load
+    from apiserver.authn.oidc.options import (
+        OidcAuthenticator,  # brings the expression language, which takes a while to load
+    )
 
-    return Issuers(values, clock)
+    return OidcAuthenticator(values, clock)
 
 
-def build(values: Values, objects: Objects, clock: Clock, issued: "Issuers | None" = None) -> RequestAuthenticator:
+def build(
+    values: Values, objects: Objects, clock: Clock, issued: "OidcAuthenticator | None" = None
+) -> RequestAuthenticator:
     """Builds the authenticator chain from the flags. Raises FileNotFoundError or ValueError naming a bad file."""
     members: list[Authenticator] = []
     if values["requestheader-client-ca-file"]:
-        pool = AuthorityPool(values["requestheader-client-ca-file"], clock)
-        members.append(RequestHeader(pool, header_names(values)))
+        pool = ClientCaPool(values["requestheader-client-ca-file"], clock)
+        members.append(RequestHeaderAuthenticator(pool, header_names(values)))
     if values["client-ca-file"]:
-        members.append(ClientCertificates(AuthorityPool(values["client-ca-file"], clock)))
+        members.append(X509Authenticator(ClientCaPool(values["client-ca-file"], clock)))
     tokens = TokenChain(token_members(values, objects, clock, issued))
     members.append(BearerToken(tokens))
-    members += [replace(one, is_first=False) for one in members if isinstance(one, RequestHeader)]
+    members += [replace(one, is_first=False) for one in members if isinstance(one, RequestHeaderAuthenticator)]
     chosen = issued.anonymous if issued is not None else None
     if chosen is None:
         # anonymous clients and wrong passwords would get full access
@@ -83,19 +93,19 @@ def build(values: Values, objects: Objects, clock: Clock, issued: "Issuers | Non
 
 
 def token_members(
-    values: Values, objects: Objects, clock: Clock, issued: "Issuers | None" = None
+    values: Values, objects: Objects, clock: Clock, issued: "OidcAuthenticator | None" = None
 ) -> list[TokenAuthenticator]:
     members: list[TokenAuthenticator] = []
     if values["token-auth-file"]:
-        members.append(OwnAudience(TokenFile(values["token-auth-file"]), audiences(values)))
+        members.append(AudienceAgnosticAuthenticator(TokenFile(values["token-auth-file"]), audiences(values)))
     if values["service-account-key-file"]:
         verification = [key for path in values["service-account-key-file"] for key in jwt.load_public_keys(path)]
         accepted = values["service-account-issuer"], audiences(values)
         members.append(ServiceAccountTokens(verification, *accepted, objects, clock, values["service-account-lookup"]))
     if values["enable-bootstrap-token-auth"]:
-        members.append(OwnAudience(BootstrapTokens(objects, clock), audiences(values)))
+        members.append(AudienceAgnosticAuthenticator(BootstrapTokens(objects, clock), audiences(values)))
     if issued is not None:
-        members.append(OwnAudience(issued, audiences(values)))
+        members.append(AudienceAgnosticAuthenticator(issued, audiences(values)))
     if path := values["authentication-token-webhook-config-file"]:
         version = values["authentication-token-webhook-version"]
         if version not in VERSIONS:
@@ -110,10 +120,10 @@ def audiences(values: Values) -> tuple[str, ...]:
     return tuple(values["api-audiences"] or values["service-account-issuer"][:1])
 
 
-def header_names(values: Values) -> HeaderNames:
+def header_names(values: Values) -> RequestHeaderConfig:
     flags = "username-headers", "uid-headers", "group-headers", "extra-headers-prefix"
     username, uid, group, extra = (tuple(text.lower() for text in values[f"requestheader-{flag}"]) for flag in flags)
-    return HeaderNames(username, uid, group, extra, values["requestheader-allowed-names"])
+    return RequestHeaderConfig(username, uid, group, extra, values["requestheader-allowed-names"])
 
 
 def client_ca_files(values: Values) -> tuple[str, ...]:

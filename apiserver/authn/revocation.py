@@ -9,10 +9,10 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from apimachinery import errors
-from apiserver.authn.chain import TokenAuthenticator, TokenIdentity, TokenRefused
-from apiserver.ports import User
-from apiserver.storage.cache import DELETED, Change
-from kubeclient.agreements.revocations import NAME, NAMESPACE, RevocationList
+from apiserver.authn.chain import InvalidTokenError, TokenAuthenticator, TokenIdentity
+from apiserver.interfaces import User
+from apiserver.storage.watch_cache import DELETED, Change
+from kubeclient.contracts.revocations import NAME, NAMESPACE, RevocationList
 
 log = logging.getLogger(__name__)
 
@@ -58,5 +58,5 @@ class UnrevokedTokens:
     async def authenticate_token(self, token: str, audiences: Sequence[str]) -> TokenIdentity | None:
         identity = await self._tokens.authenticate_token(token, audiences)
         if identity is not None and self._revocations.current.revokes(identity.user):
-            raise TokenRefused("the token was revoked when its node was removed")
+            raise InvalidTokenError("the token was revoked when its node was removed")
         return identity

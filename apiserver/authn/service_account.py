@@ -15,11 +15,11 @@ from typing import Any
 from msgspec import Struct
 
 from apimachinery import Obj, names, timestamps
-from apiserver.authn.chain import TokenIdentity, TokenRefused
-from apiserver.ports import Objects, User
+from apiserver.authn.chain import InvalidTokenError, TokenIdentity
+from apiserver.interfaces import Objects, User
 from component_base import jwt
 from component_base.clock import Clock
-from component_base.tallies import Counter
+from component_base.metric_types import Counter
 from kinds.resources import require
 from serving.client_certificates import CREDENTIAL_ID
 
@@ -73,13 +73,13 @@ class ServiceAccountTokens:
         if parsed is None or parsed.claims.get("iss") not in (*self.issuers, LEGACY_ISSUER):
             return None
         if not jwt.verified(parsed, self.verification):
-            raise TokenRefused("invalid signature")
+            raise InvalidTokenError("invalid signature")
         claims = parsed.claims
         own = strings(claims.get("aud")) or tuple(self.audiences)
         requested = tuple(audiences) or tuple(self.audiences)
         shared = tuple(audience for audience in requested if audience in own)
         if not shared:
-            raise TokenRefused(f"the token is for the audiences {', '.join(own)}, not for {', '.join(requested)}")
+            raise InvalidTokenError(f"the token is for the audiences {', '.join(own)}, not for {', '.join(requested)}")
         if claims["iss"] == LEGACY_ISSUER:
             user = await self._kept(token, claims)
         else:
@@ -93,7 +93,7 @@ class ServiceAccountTokens:
         private = private if isinstance(private, dict) else {}
         namespace, account = str(private.get("namespace", "")), _reference(private.get("serviceaccount"))
         if account is None:
-            raise TokenRefused("the token names no service account")
+            raise InvalidTokenError("the token names no service account")
         await self._check("serviceaccounts", namespace, account)
         extra: dict[str, tuple[str, ...]] = {}
         pod, node = _reference(private.get("pod")), _reference(private.get("node"))
@@ -130,7 +130,7 @@ class ServiceAccountTokens:
             or found["metadata"].get("uid") != wanted.uid
             or (deleted is not None and timestamps.parse(deleted) < self.clock.now() - LEEWAY)
         ):
-            raise TokenRefused(f"the token has ended with {plural} {wanted.name} ({wanted.uid})")
+            raise InvalidTokenError(f"the token has ended with {plural} {wanted.name} ({wanted.uid})")
 
     async def _kept(self, token: str, claims: Mapping[str, Any]) -> User:
         """The user of a token that is kept in a Secret."""
@@ -140,20 +140,20 @@ class ServiceAccountTokens:
             for key in ("namespace", "secret.name", "service-account.name", "service-account.uid")
         )
         if split_username(subject) != (namespace, name) or not secret_name or not uid:
-            raise TokenRefused("a claim is missing, or sub is not the account's name")
+            raise InvalidTokenError("a claim is missing, or sub is not the account's name")
         if self.lookup:
             secret = await self._check_secret(namespace, secret_name, token)
             account = await self.objects.find(require("v1", "serviceaccounts"), namespace, name)
             if account is None:
-                raise TokenRefused(f'serviceaccounts "{name}" not found')
+                raise InvalidTokenError(f'serviceaccounts "{name}" not found')
             if "deletionTimestamp" in account["metadata"]:
-                raise TokenRefused(f"ServiceAccount {namespace}/{name} has been deleted")
+                raise InvalidTokenError(f"ServiceAccount {namespace}/{name} has been deleted")
             actual = account["metadata"].get("uid", "")
             if actual != uid:
-                raise TokenRefused(f"ServiceAccount UID ({actual}) does not match claim ({uid})")
+                raise InvalidTokenError(f"ServiceAccount UID ({actual}) does not match claim ({uid})")
             await self._note_use(secret)
             if (secret["metadata"].get("labels") or {}).get(INVALID_SINCE_LABEL):
-                raise TokenRefused(
+                raise InvalidTokenError(
                     f"the token in secret {namespace}/{secret_name} has been marked invalid: request a new one, or "
                     f"remove the label {INVALID_SINCE_LABEL} from the secret to use it for now"
                 )
@@ -162,10 +162,10 @@ class ServiceAccountTokens:
     async def _check_secret(self, namespace: str, name: str, token: str) -> Obj:
         secret = await self.objects.find(require("v1", "secrets"), namespace, name)
         if secret is None or "deletionTimestamp" in secret["metadata"]:
-            raise TokenRefused("Token has been invalidated")
+            raise InvalidTokenError("Token has been invalidated")
         stored = base64.b64decode((secret.get("data") or {}).get("token", ""))
         if not hmac.compare_digest(stored, token.encode()):
-            raise TokenRefused("Token does not match server's copy")
+            raise InvalidTokenError("Token does not match server's copy")
         return secret
 
     async def _note_use(self, secret: Obj) -> None:
@@ -201,14 +201,14 @@ def _reference(claim: object) -> Reference | None:
 
 
 def check_times(claims: Mapping[str, Any], now: float, after_end: float = LEEWAY) -> None:
-    """Validates a JWT's validity period: raises `TokenRefused` before `nbf`, or `after_end` seconds past `exp`."""
+    """Validates a JWT's validity period: raises `InvalidTokenError` before `nbf`, or `after_end` seconds past `exp`."""
     begins, ends = claims.get("nbf") or 0, claims.get("exp") or 0
     if not isinstance(begins, int | float) or not isinstance(ends, int | float):
-        raise TokenRefused("nbf and exp must be numbers")
+        raise InvalidTokenError("nbf and exp must be numbers")
     if now + LEEWAY < begins:
-        raise TokenRefused("the token is not valid yet")
+        raise InvalidTokenError("the token is not valid yet")
     if now - after_end > ends:
-        raise TokenRefused("the token has expired")
+        raise InvalidTokenError("the token has expired")
 
 
 def strings(value: object) -> tuple[str, ...]:

@@ -10,7 +10,7 @@ from apimachinery.cel.environment import MATCH_CONDITIONS_BUDGET, Budget, Enviro
 from apimachinery.cel.errors import CelCompileError, CelError
 from apimachinery.cel.types import ObjectTypes, Type
 from apimachinery.fields import aggregate
-from apiserver.ports import RESOURCE_FIELDS
+from apiserver.interfaces import RESOURCE_FIELDS
 
 _REQUEST = types.struct("kubernetes.SubjectAccessReviewSpec")
 

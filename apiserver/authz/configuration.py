@@ -12,12 +12,12 @@ from apimachinery import names
 from apiserver.authz.conditions import Conditions
 from component_base.durations import parse_duration
 from serving import config_file
-from serving.config_file import Strict
+from serving.config_file import StrictConfig
 
 KIND, VERSIONS = "AuthorizationConfiguration", ("v1", "v1beta1", "v1alpha1")
 
 
-class WebhookConnection(Strict, frozen=True):
+class WebhookConnection(StrictConfig, frozen=True):
     type: Literal["KubeConfigFile", "InClusterConfig"]
     kubeConfigFile: str = ""
 
@@ -29,14 +29,14 @@ class WebhookConnection(Strict, frozen=True):
             raise ValueError("kubeConfigFile must be the absolute path of a file")
 
 
-class MatchCondition(Strict, frozen=True):
+class MatchCondition(StrictConfig, frozen=True):
     expression: str
 
     def __post_init__(self) -> None:
         Conditions([self.expression])
 
 
-class Webhook(Strict, frozen=True, kw_only=True):
+class Webhook(StrictConfig, frozen=True, kw_only=True):
     """The settings of a webhook authorizer. Durations use Go syntax, such as 5m."""
 
     timeout: str
@@ -60,7 +60,7 @@ class Webhook(Strict, frozen=True, kw_only=True):
             raise ValueError("matchConditionSubjectAccessReviewVersion is required if there are match conditions")
 
 
-class Authorizer(Strict, frozen=True):
+class Authorizer(StrictConfig, frozen=True):
     type: Literal["AlwaysAllow", "AlwaysDeny", "Node", "RBAC", "Webhook"]
     name: str
     webhook: Webhook | None = None
@@ -72,7 +72,7 @@ class Authorizer(Strict, frozen=True):
             raise ValueError(f"authorizer name is invalid: {', '.join(wrong)}")
 
 
-class AuthorizationConfiguration(Strict, frozen=True):
+class AuthorizationConfiguration(StrictConfig, frozen=True):
     apiVersion: str
     kind: str
     authorizers: Annotated[tuple[Authorizer, ...], Meta(min_length=1)]

@@ -3,7 +3,7 @@
 from apimachinery import errors
 from apimachinery.errors import StatusError
 from apimachinery.fields import quote
-from apiserver.ports import Attributes
+from apiserver.interfaces import Attributes
 
 _HTML = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;"})
 

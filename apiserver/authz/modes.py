@@ -11,14 +11,14 @@ from apiserver.authz.node import NodeAuthorizer, NodeGraph, node_of
 from apiserver.authz.rbac import MASTERS, RbacAuthorizer, RbacIndex
 from apiserver.authz.roles.cluster import rules_of
 from apiserver.authz.webhook import WebhookAuthorizer
-from apiserver.ports import AccessDecision, Attributes, AuthorizationFailed, Authorizer, Objects, User
-from apiserver.webhooks.reviews import ReviewClient
+from apiserver.interfaces import AccessDecision, Attributes, Authorizer, AuthorizerError, Objects, User
+from apiserver.webhooks.kubeconfig_client import ReviewClient
 from component_base.clock import Clock, SystemClock
 from component_base.flags import FlagSet, Values
 from kinds.rbac.rules import AccessRule
 
 if TYPE_CHECKING:
-    from apiserver.authz.configured import ConfiguredAuthorizers
+    from apiserver.authz.config_reloader import ConfiguredAuthorizers
 
 MODES = ("Node", "RBAC", "Webhook", "AlwaysAllow", "AlwaysDeny")
 VERSIONS = ("v1", "v1beta1")
@@ -33,10 +33,10 @@ def declare(flags: FlagSet) -> None:
     flags.duration("authorization-webhook-cache-unauthorized-ttl", 30, "how long its no is")
 
 
-class ModeAuthorizer:
+class UnionAuthorizer:
     """Calls authorizers in order until one allows or denies, collecting the others' reasons for the 403 message.
 
-    Raises `AuthorizationFailed` if none decides and one has failed.
+    Raises `AuthorizerError` if none decides and one has failed.
     """
 
     def __init__(self, members: Sequence[Authorizer], rbac: RbacIndex | None = None) -> None:
@@ -55,7 +55,7 @@ class ModeAuthorizer:
         for member in self.members:
             try:
                 verdict, reason = await member.authorize(attributes)
-            except AuthorizationFailed as failed:
+            except AuthorizerError as failed:
                 if failed.verdict is AccessDecision.DENY:
                     raise
                 failures.append(failed.message)
@@ -65,7 +65,7 @@ class ModeAuthorizer:
             if reason:
                 reasons.append(reason)
         if failures:
-            raise AuthorizationFailed(aggregate(failures), reason="\n".join(reasons))
+            raise AuthorizerError(aggregate(failures), reason="\n".join(reasons))
         return AccessDecision.NO_OPINION, "\n".join(reasons)
 
     def rules_for(self, user: User, namespace: str) -> Obj:
@@ -77,7 +77,9 @@ class ModeAuthorizer:
         if any(isinstance(member, WebhookAuthorizer) for member in self.members):
             problems.append("webhook authorizer does not support user rule resolution")
         incomplete = bool(problems)
-        if any(isinstance(member, Always) and member.verdict is AccessDecision.ALLOW for member in self.members):
+        if any(
+            isinstance(member, ConstantAuthorizer) and member.verdict is AccessDecision.ALLOW for member in self.members
+        ):
             held += [AccessRule(("*",), ("*",), ("*",)), AccessRule(("*",), paths=("*",))]
         if self.rbac is not None and any(isinstance(member, RbacAuthorizer) for member in self.members):
             found, more = self.rbac.rules_for(user, namespace)
@@ -89,7 +91,7 @@ class ModeAuthorizer:
         return {**status, "evaluationError": ", ".join(problems)} if problems else status
 
 
-class Always:
+class ConstantAuthorizer:
     """The AlwaysAllow and AlwaysDeny modes: returns the same decision for every request."""
 
     def __init__(self, verdict: AccessDecision) -> None:
@@ -99,15 +101,15 @@ class Always:
         return self.verdict, "" if self.verdict is AccessDecision.ALLOW else "Everything is forbidden."
 
 
-def build(values: Values, objects: Objects, clock: Clock | None = None) -> ModeAuthorizer:
+def build(values: Values, objects: Objects, clock: Clock | None = None) -> UnionAuthorizer:
     """Builds the authorizer chain. Raises OSError or ValueError for an unknown or repeated mode, or a bad file."""
     clock, index = clock or SystemClock(), RbacIndex(objects)
     makers: dict[str, Callable[[], Authorizer]] = {
         "Node": lambda: NodeAuthorizer(NodeGraph(objects), rules_of("system:node")),
         "RBAC": lambda: RbacAuthorizer(index),
         "Webhook": lambda: _webhook(values, clock),
-        "AlwaysAllow": lambda: Always(AccessDecision.ALLOW),
-        "AlwaysDeny": lambda: Always(AccessDecision.DENY),
+        "AlwaysAllow": lambda: ConstantAuthorizer(AccessDecision.ALLOW),
+        "AlwaysDeny": lambda: ConstantAuthorizer(AccessDecision.DENY),
     }
     if values["authorization-config"]:
         return _configured(values, index, {name: make() for name, make in makers.items() if name != "Webhook"}, clock)
@@ -117,16 +119,16 @@ def build(values: Values, objects: Objects, clock: Clock | None = None) -> ModeA
         raise ValueError(f"--authorization-mode: {unknown[0]!r} is not one of {', '.join(MODES)}")
     if len(set(modes)) != len(modes) or not modes:
         raise ValueError("--authorization-mode: name each mode once, and at least one")
-    return ModeAuthorizer([makers[mode]() for mode in modes], index if "RBAC" in modes else None)
+    return UnionAuthorizer([makers[mode]() for mode in modes], index if "RBAC" in modes else None)
 
 
-def _configured(values: Values, index: RbacIndex, built_in: Mapping[str, Authorizer], clock: Clock) -> ModeAuthorizer:
-    from apiserver.authz.configured import FLAG, ConfiguredAuthorizers  # brings the expression language
+def _configured(values: Values, index: RbacIndex, built_in: Mapping[str, Authorizer], clock: Clock) -> UnionAuthorizer:
+    from apiserver.authz.config_reloader import FLAG, ConfiguredAuthorizers  # brings the expression language
 
     if any(name.startswith("authorization-") and name != FLAG and values.given(name) for name in values):
         both = "--authorization-mode or --authorization-webhook-* flags are defined"
         raise ValueError(f"--{FLAG} can not be specified when {both}")
-    found = ModeAuthorizer((), index)
+    found = UnionAuthorizer((), index)
     found.configured = ConfiguredAuthorizers(values[FLAG], found, built_in, clock)
     return found
 

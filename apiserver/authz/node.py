@@ -8,8 +8,8 @@ from collections.abc import Iterator, Sequence
 from apimachinery import Obj, selectors
 from apiserver.authz import references
 from apiserver.authz.references import Reference
-from apiserver.ports import AccessDecision, Attributes, Objects, User
-from component_base.troubles import Troubles
+from apiserver.interfaces import AccessDecision, Attributes, Objects, User
+from component_base.error_isolation import ErrorIsolator
 from kinds import resources
 from kinds.rbac.rules import AccessRule
 
@@ -117,7 +117,7 @@ class NodeGraph:
 
     def __init__(self, objects: Objects) -> None:
         self._objects = objects
-        self._troubles = Troubles("find what pods need")
+        self._troubles = ErrorIsolator("find what pods need")
         self._claim_of_volume: dict[str, tuple[str, str]] = {}
         self._secrets_of_volume: dict[str, set[tuple[str, str]]] = {}
         self._volumes_of_secret: dict[tuple[str, str], set[str]] = {}

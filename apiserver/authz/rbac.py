@@ -15,16 +15,16 @@ from apimachinery import Obj, errors, selectors
 from apimachinery.errors import StatusError, tolerate
 from apimachinery.fields import aggregate, quote
 from apimachinery.resources import ResourceInfo
-from apiserver.ports import AccessDecision, Attributes, Objects, User
+from apiserver.interfaces import AccessDecision, Attributes, Objects, User
 from component_base.clock import Clock
+from component_base.error_isolation import ErrorIsolator
 from component_base.free_memory import empty_at_rest
-from component_base.troubles import Troubles
 from kinds.rbac.rules import AccessRule
 from kinds.resources import require
 
 GROUP = "rbac.authorization.k8s.io"
 MASTERS = "system:masters"
-REMEMBERED = 8192
+MAX_CACHED_DECISIONS = 8192
 
 SubjectKey = tuple[str, str]  # kind ("User" or "Group") and name
 
@@ -147,7 +147,7 @@ class RbacAuthorizer:
             (attributes.path, attributes.namespace),
             (attributes.group, attributes.version, attributes.resource, attributes.subresource),
         )
-        if self._generation != self.index.generation or len(self._decisions) >= REMEMBERED:
+        if self._generation != self.index.generation or len(self._decisions) >= MAX_CACHED_DECISIONS:
             self._decisions.clear()
             self._generation = self.index.generation
         decision = self._decisions.get(key)
@@ -204,13 +204,13 @@ SETTLE_SECONDS = 0.02  # many roles arrive together at start; waiting shortly le
 RETRY_SECONDS = 5.0
 
 
-class Aggregator:
+class ClusterRoleAggregationController:
     """Keeps the rules of ClusterRoles with an aggregationRule up to date."""
 
     def __init__(self, objects: Objects, clock: Clock) -> None:
         self._objects = objects
         self._clock = clock
-        self._troubles = Troubles("aggregate roles")
+        self._troubles = ErrorIsolator("aggregate roles")
         self._roles = rbac_resource("clusterroles")
         self._changed = asyncio.Event()
         #: Those of all aggregated roles; None until a pass has ended. Roles that match none of them change nothing.
@@ -248,7 +248,7 @@ class Aggregator:
             name, rules = role["metadata"]["name"], None
             with self._troubles.of(name):
                 found += map(selectors.from_label_selector, role["aggregationRule"].get("clusterRoleSelectors") or ())
-                rules = gathered(role, roles)
+                rules = aggregated_rules(role, roles)
             if rules is not None and rules != (role.get("rules") or []):
                 await self._write(name, rules)
             await asyncio.sleep(0)  # each looks at all roles, and requests must not wait for hundreds of them
@@ -265,7 +265,7 @@ class Aggregator:
             await self._objects.update(self._roles, "", name, change)
 
 
-def gathered(role: Obj, roles: Sequence[Obj]) -> list[Obj]:
+def aggregated_rules(role: Obj, roles: Sequence[Obj]) -> list[Obj]:
     """Returns the deduplicated rules of all ClusterRoles that `role` selects, ordered by selector, then role name.
 
     Nested aggregated roles are recomputed: otherwise roles that select each other would keep stale rules forever.

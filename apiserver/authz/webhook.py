@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING
 from msgspec import Struct
 
 from apimachinery import Obj, selectors
-from apiserver.ports import RESOURCE_FIELDS, AccessDecision, Attributes, AuthorizationFailed
+from apiserver.interfaces import RESOURCE_FIELDS, AccessDecision, Attributes, AuthorizerError
 from apiserver.webhooks.client import WebhookError
-from apiserver.webhooks.reviews import ReviewClient
+from apiserver.webhooks.kubeconfig_client import ReviewClient
 from component_base.clock import Clock
-from component_base.remembered import Remembered
+from component_base.ttl_cache import TtlCache
 
 if TYPE_CHECKING:
     from apiserver.authz.conditions import Conditions
@@ -44,10 +44,10 @@ class WebhookAuthorizer:
     conditions: "Conditions | None" = None
 
     def __post_init__(self) -> None:
-        self._known: Remembered[AccessReviewStatus] = Remembered(self.clock)
+        self._known: TtlCache[AccessReviewStatus] = TtlCache(self.clock)
 
     async def authorize(self, attributes: Attributes) -> tuple[AccessDecision, str]:
-        """Returns the webhook's decision and reason. Raises `AuthorizationFailed` if the webhook or a
+        """Returns the webhook's decision and reason. Raises `AuthorizerError` if the webhook or a
         condition fails.
         """
         spec = spec_of(attributes)
@@ -56,7 +56,7 @@ class WebhookAuthorizer:
                 if not self.conditions.match(spec):
                     return AccessDecision.NO_OPINION, ""
             except ValueError as error:
-                raise AuthorizationFailed(str(error), self.on_error) from None
+                raise AuthorizerError(str(error), self.on_error) from None
         if self.version == "v1beta1" and "groups" in spec:
             spec["group"] = spec.pop("groups")
         status = self._known.get(spec)
@@ -66,12 +66,12 @@ class WebhookAuthorizer:
                 status = await self.client.ask(body, AccessReviewStatus)
             except WebhookError as error:
                 log.warning("the authorization webhook does not answer: %s", error)
-                raise AuthorizationFailed(str(error), self.on_error) from None
+                raise AuthorizerError(str(error), self.on_error) from None
             self._known.put(spec, status, self.allowed_seconds if status.allowed else self.refused_seconds)
         if status.denied:
             if status.allowed:
                 both = "webhook subject access review returned both allow and deny response"
-                raise AuthorizationFailed(both, AccessDecision.DENY, status.reason)
+                raise AuthorizerError(both, AccessDecision.DENY, status.reason)
             return AccessDecision.DENY, status.reason
         return (AccessDecision.ALLOW if status.allowed else AccessDecision.NO_OPINION), status.reason
 

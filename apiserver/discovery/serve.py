@@ -6,11 +6,11 @@ from typing import Protocol
 import orjson
 
 from apimachinery import Obj, errors
-from apimachinery.alike import trimmed
+from apimachinery.content_cache import trimmed
 from apimachinery.gvk import join_api_version
 from apimachinery.resources import ResourceInfo, SubresourceInfo
 from apiserver.catalog import Catalog
-from apiserver.request.exchange import Exchange
+from apiserver.request.exchange import HttpExchange
 
 _AGGREGATED = "apidiscovery.k8s.io"
 
@@ -18,21 +18,21 @@ _AGGREGATED = "apidiscovery.k8s.io"
 class Discovery:
     """The discovery handler. Each encoded document is cached until the served resources change."""
 
-    def __init__(self, catalog: Catalog, server_address: str, others: "Others | None" = None) -> None:
+    def __init__(self, catalog: Catalog, server_address: str, others: "ExtensionDiscovery | None" = None) -> None:
         self._catalog = catalog
         self._others = others
         self._address = server_address
         self._cache: dict[tuple[str, str], tuple[bytes, str]] = {}
         self._generation = (-1, -1)
 
-    async def __call__(self, exchange: Exchange) -> bool:
+    async def __call__(self, exchange: HttpExchange) -> bool:
         """Serves the request if its path is one of discovery's; returns whether it was."""
         path = exchange.path.rstrip("/")
         parts = path.strip("/").split("/")
         if parts[0] not in ("api", "apis") or len(parts) > (2 if parts[0] == "api" else 3):
             return False
         if len(parts) > 1 and parts[0] == "apis" and all(parts[1] != name for name, _ in self.groups()):
-            await exchange.answer_no_page()
+            await exchange.respond_not_found()
             return True
         if exchange.method != "GET" and (parts[0] == "api" or len(parts) == 3):
             if len(parts) == 3 and not self._catalog.has_group_version(parts[1], parts[2]):
@@ -103,7 +103,7 @@ def aggregated_version(accept: str) -> str:
 Groups = list[tuple[str, list[str]]]
 
 
-class Others(Protocol):
+class ExtensionDiscovery(Protocol):
     """The discovery data of extension API servers."""
 
     @property
@@ -161,7 +161,7 @@ def _subresource(info: ResourceInfo, one: SubresourceInfo) -> Obj:
     return described | {"kind": one.kind, "verbs": list(one.verbs)}
 
 
-def aggregated(catalog: Catalog, served: Groups, others: Others | None, legacy: bool, version: str) -> Obj:
+def aggregated(catalog: Catalog, served: Groups, others: ExtensionDiscovery | None, legacy: bool, version: str) -> Obj:
     """Builds the aggregated discovery document: all groups (with `legacy`, the core group) and their resources."""
     items = []
     for name, versions in served:

@@ -28,7 +28,7 @@ _GCM_NONCE, _BLOCK, _BOX_NONCE, _BOX_TAG, _INFO = 12, 16, 24, 16, 32
 _TOO_SHORT = "the stored data was shorter than the required size"
 
 
-class Unreadable(Exception):
+class TransformError(Exception):
     """A value cannot be encrypted, decrypted or decoded; the message gives the cause."""
 
 
@@ -36,7 +36,7 @@ class Cipher(Protocol):
     def seal(self, plain: bytes, place: bytes) -> bytes: ...
 
     def open(self, sealed: bytes, place: bytes) -> bytes:
-        """Decrypts a stored value. Raises `Unreadable` on failure."""
+        """Decrypts a stored value. Raises `TransformError` on failure."""
 
 
 class AesGcm:
@@ -51,11 +51,11 @@ class AesGcm:
 
     def open(self, sealed: bytes, place: bytes) -> bytes:
         if len(sealed) < _GCM_NONCE:
-            raise Unreadable(_TOO_SHORT)
+            raise TransformError(_TOO_SHORT)
         try:
             return self._cipher.decrypt(sealed[:_GCM_NONCE], sealed[_GCM_NONCE:], place)
         except InvalidTag:
-            raise Unreadable("cipher: message authentication failed") from None
+            raise TransformError("cipher: message authentication failed") from None
 
 
 class AesCbc:
@@ -71,15 +71,15 @@ class AesCbc:
 
     def open(self, sealed: bytes, place: bytes) -> bytes:
         if len(sealed) < 2 * _BLOCK:
-            raise Unreadable(_TOO_SHORT)
+            raise TransformError(_TOO_SHORT)
         if len(sealed) % _BLOCK:
-            raise Unreadable("the stored data is not a multiple of the block size")
+            raise TransformError("the stored data is not a multiple of the block size")
         decryptor = BlockCipher(self._algorithm, modes.CBC(sealed[:_BLOCK])).decryptor()
         unpadder = PKCS7(8 * _BLOCK).unpadder()
         try:
             return unpadder.update(decryptor.update(sealed[_BLOCK:]) + decryptor.finalize()) + unpadder.finalize()
         except ValueError:
-            raise Unreadable("invalid padding on input") from None
+            raise TransformError("invalid padding on input") from None
 
 
 class SecretBox:
@@ -97,11 +97,11 @@ class SecretBox:
         from nacl.exceptions import CryptoError
 
         if len(sealed) < _BOX_NONCE + _BOX_TAG:
-            raise Unreadable(_TOO_SHORT)
+            raise TransformError(_TOO_SHORT)
         try:
             return self._box.decrypt(sealed)
         except CryptoError:
-            raise Unreadable("output array was not large enough for encryption") from None
+            raise TransformError("output array was not large enough for encryption") from None
 
 
 class SeededAesGcm:
@@ -122,17 +122,17 @@ class SeededAesGcm:
 
     def open(self, sealed: bytes, place: bytes) -> bytes:
         if len(sealed) < _INFO:
-            raise Unreadable(_TOO_SHORT)
+            raise TransformError(_TOO_SHORT)
         return self._derive(sealed[:_INFO]).open(sealed[_INFO:], place)
 
 
-_MOST_KEY_ID, _MOST_WRAPPED, _MOST_ANNOTATIONS = 1024, 1024, 32 * 1024
+_MAX_KEY_ID_BYTES, _MAX_DEK_BYTES, _MAX_ANNOTATION_BYTES = 1024, 1024, 32 * 1024
 #: How many unwrapped keys are kept. Each start of an apiserver makes one, and so does each new key of the plugin.
-_MOST_KNOWN = 10_000
+_MAX_CACHED_DEKS = 10_000
 _SEEDED = pb.HKDF_SHA256_XNONCE_AES_GCM_SEED
 
 
-class Wrapped(msgspec.Struct, frozen=True):
+class EncryptedDek(msgspec.Struct, frozen=True):
     """A data encryption key (DEK) or DEK seed, as encrypted by the KMS plugin."""
 
     source: bytes
@@ -141,59 +141,59 @@ class Wrapped(msgspec.Struct, frozen=True):
     is_seed: bool = True
 
     @classmethod
-    def of(cls, source: bytes, key_id: str, annotations: Mapping[str, bytes], is_seed: bool = True) -> "Wrapped":
-        """Validates the fields and builds an encrypted DEK. Raises `Unreadable` if one is missing or too large."""
-        if not 0 < len(source) <= _MOST_WRAPPED:
-            raise Unreadable(f"encrypted DEK source has {len(source)} bytes, and not 1 to {_MOST_WRAPPED}")
+    def of(cls, source: bytes, key_id: str, annotations: Mapping[str, bytes], is_seed: bool = True) -> "EncryptedDek":
+        """Validates the fields and builds an encrypted DEK. Raises `TransformError` if one is missing or too large."""
+        if not 0 < len(source) <= _MAX_DEK_BYTES:
+            raise TransformError(f"encrypted DEK source has {len(source)} bytes, and not 1 to {_MAX_DEK_BYTES}")
         if problem := key_id_problem(key_id):
-            raise Unreadable(f"failed to validate key id: {problem}")
+            raise TransformError(f"failed to validate key id: {problem}")
         for name in annotations:
             if "." not in name or names.dns1123_subdomain(name):
-                raise Unreadable(f"failed to validate annotations: {name!r} is not a fully qualified domain name")
-        if sum(len(name) + len(value) for name, value in annotations.items()) > _MOST_ANNOTATIONS:
-            raise Unreadable(f"failed to validate annotations: they exceed the max size of {_MOST_ANNOTATIONS}")
+                raise TransformError(f"failed to validate annotations: {name!r} is not a fully qualified domain name")
+        if sum(len(name) + len(value) for name, value in annotations.items()) > _MAX_ANNOTATION_BYTES:
+            raise TransformError(f"failed to validate annotations: they exceed the max size of {_MAX_ANNOTATION_BYTES}")
         return cls(source, key_id, tuple(sorted(annotations.items())), is_seed)
 
 
-class Locked(Exception):
+class DekNotCachedError(Exception):
     """A value's data encryption key is not cached; the KMS plugin must decrypt it first."""
 
-    def __init__(self, provider: "Envelopes", wrapped: Wrapped) -> None:
+    def __init__(self, provider: "KmsEnvelopeProvider", wrapped: EncryptedDek) -> None:
         super().__init__(provider.name)
         self.provider = provider
         self.wrapped = wrapped
 
 
-class Envelopes:
+class KmsEnvelopeProvider:
     """The KMS v2 envelope encryption provider, with its cache of decrypted data encryption keys (DEKs)."""
 
     def __init__(self, name: str) -> None:
         self.name = name
         self.prefix = b"%bkms:v2:%b:" % (ENCRYPTED, name.encode())
         #: The key for new values.
-        self.current: Wrapped | None = None
+        self.current: EncryptedDek | None = None
         self._cipher: Cipher | None = None
         #: The plugin has failed for too long, so its key may have changed in the meantime.
         self.is_expired = False
-        self._known: dict[Wrapped, Cipher] = {}
+        self._known: dict[EncryptedDek, Cipher] = {}
 
-    def learn(self, wrapped: Wrapped, key: bytes) -> Cipher:
+    def learn(self, wrapped: EncryptedDek, key: bytes) -> Cipher:
         """Caches a decrypted DEK and returns its cipher."""
-        if len(self._known) >= _MOST_KNOWN:
+        if len(self._known) >= _MAX_CACHED_DEKS:
             del self._known[next(iter(self._known))]
         cipher = self._known[wrapped] = SeededAesGcm(key) if wrapped.is_seed else AesGcm(key)
         return cipher
 
-    def use(self, wrapped: Wrapped, seed: bytes) -> None:
+    def use(self, wrapped: EncryptedDek, seed: bytes) -> None:
         """Sets the DEK seed with which new values are encrypted."""
         self._cipher, self.current = self.learn(wrapped, seed), wrapped
 
     def seal(self, plain: bytes, place: bytes) -> bytes:
         current = self.current
         if current is None or self._cipher is None:
-            raise Unreadable(f"the KMS provider {self.name} has given no key yet")
+            raise TransformError(f"the KMS provider {self.name} has given no key yet")
         if self.is_expired:
-            raise Unreadable(f'encryptedDEKSource with keyID hash "{hashed(current.key_id)}" expired')
+            raise TransformError(f'encryptedDEKSource with keyID hash "{hashed(current.key_id)}" expired')
         found = pb.EncryptedObject(
             encryptedData=self._cipher.seal(plain, place),
             keyID=current.key_id,
@@ -204,20 +204,22 @@ class Envelopes:
         return found.SerializeToString()
 
     def open(self, sealed: bytes, place: bytes) -> tuple[bytes, bool]:
-        """Decrypts a value, and returns it with whether its key is stale. Raises `Locked` if its DEK is not cached."""
+        """Decrypts a value, and returns it with whether its key is stale. Raises `DekNotCachedError` if its DEK is not
+        cached.
+        """
         try:
             found = pb.EncryptedObject.FromString(sealed)
         except DecodeError as error:
-            raise Unreadable(str(error)) from None
+            raise TransformError(str(error)) from None
         kind = found.encryptedDEKSourceType
         if kind not in (pb.AES_GCM_KEY, _SEEDED):
-            raise Unreadable(f"unknown encryptedDEKSourceType: {kind}")
+            raise TransformError(f"unknown encryptedDEKSourceType: {kind}")
         if not found.encryptedData:
-            raise Unreadable("encrypted data is empty")
-        wrapped = Wrapped.of(found.encryptedDEKSource, found.keyID, found.annotations, kind == _SEEDED)
+            raise TransformError("encrypted data is empty")
+        wrapped = EncryptedDek.of(found.encryptedDEKSource, found.keyID, found.annotations, kind == _SEEDED)
         cipher = self._known.get(wrapped)
         if cipher is None:
-            raise Locked(self, wrapped)
+            raise DekNotCachedError(self, wrapped)
         is_old = self.current is None or not wrapped.is_seed or wrapped.key_id != self.current.key_id
         return cipher.open(found.encryptedData, place), is_old
 
@@ -226,7 +228,9 @@ def key_id_problem(key_id: str) -> str:
     if not key_id:
         return "keyID is empty"
     size = len(key_id.encode())
-    return f"keyID is {size} bytes, which exceeds the max size of {_MOST_KEY_ID}" if size > _MOST_KEY_ID else ""
+    return (
+        f"keyID is {size} bytes, which exceeds the max size of {_MAX_KEY_ID_BYTES}" if size > _MAX_KEY_ID_BYTES else ""
+    )
 
 
 def hashed(key_id: str) -> str:

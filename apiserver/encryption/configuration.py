@@ -11,13 +11,13 @@ from msgspec import Meta
 from apimachinery.fields import quote
 from component_base.durations import parse_duration
 from serving import config_file
-from serving.config_file import Strict
+from serving.config_file import StrictConfig
 
 Text = Annotated[str, Meta(min_length=1)]
 _NO_API = ("apiserveripinfo", "serviceipallocations", "servicenodeportallocations")
 
 
-class Key(Strict, frozen=True):
+class Key(StrictConfig, frozen=True):
     name: Text
     #: Base64.
     secret: str
@@ -29,7 +29,7 @@ class Key(Strict, frozen=True):
         return base64.b64decode(self.secret, validate=True)
 
 
-class Keys(Strict, frozen=True):
+class Keys(StrictConfig, frozen=True):
     """The keys of an `aesgcm` or `aescbc` provider."""
 
     sizes: ClassVar[tuple[int, ...]] = (16, 24, 32)
@@ -45,7 +45,7 @@ class SecretboxKeys(Keys, frozen=True):
     sizes: ClassVar[tuple[int, ...]] = (32,)
 
 
-class Kms(Strict, frozen=True):
+class Kms(StrictConfig, frozen=True):
     apiVersion: Literal["v1", "v2"]
     name: Annotated[str, Meta(pattern="^[^:]+$")]
     endpoint: Annotated[str, Meta(pattern="^unix://")]
@@ -62,11 +62,11 @@ class Kms(Strict, frozen=True):
         return parse_duration(self.timeout)
 
 
-class Identity(Strict, frozen=True):
+class Identity(StrictConfig, frozen=True):
     pass
 
 
-class ProviderConfiguration(Strict, frozen=True):
+class ProviderConfiguration(StrictConfig, frozen=True):
     aesgcm: Keys | None = None
     aescbc: Keys | None = None
     secretbox: SecretboxKeys | None = None
@@ -78,7 +78,7 @@ class ProviderConfiguration(Strict, frozen=True):
             raise ValueError(f"each element has exactly one provider of {', '.join(self.__struct_fields__)}")
 
 
-class Resources(Strict, frozen=True):
+class Resources(StrictConfig, frozen=True):
     """A set of resources and their providers. Forms: `secrets`, `deployments.apps`, `*.apps`, `*.` (core), `*.*`."""
 
     resources: Annotated[tuple[str, ...], Meta(min_length=1)]
@@ -101,7 +101,7 @@ class Resources(Strict, frozen=True):
             raise ValueError("resources of the same list must not overlap")
 
 
-class EncryptionConfiguration(Strict, frozen=True):
+class EncryptionConfiguration(StrictConfig, frozen=True):
     apiVersion: str
     kind: str
     resources: Annotated[tuple[Resources, ...], Meta(min_length=1)]

@@ -6,8 +6,8 @@ from pathlib import Path
 import orjson
 
 from apimachinery import Obj
-from apiserver.encryption.ciphers import Unreadable
-from apiserver.encryption.keeper import Encryption, declare
+from apiserver.encryption.ciphers import TransformError
+from apiserver.encryption.key_manager import EncryptionManager, declare
 from apiserver.encryption.store import plain_json, resource_of
 from component_base.clock import SystemClock
 from component_base.flags import FlagSet
@@ -19,13 +19,15 @@ async def decode_stored(items: Iterable[tuple[bytes, bytes]], encryption_config:
     """Decrypts and decodes (key, value) pairs of the datastore. Returns objects by key. Raises ValueError, OSError."""
     flags = FlagSet("apiserver", "")
     declare(flags)
-    encryption = Encryption(flags.parse([f"--encryption-provider-config={encryption_config or ''}"]), SystemClock())
+    encryption = EncryptionManager(
+        flags.parse([f"--encryption-provider-config={encryption_config or ''}"]), SystemClock()
+    )
     objects = {}
     try:
         for key, value in items:
             try:
                 objects[key.decode()] = orjson.loads(await plain_json(key, value, encryption))
-            except Unreadable as error:
+            except TransformError as error:
                 raise ValueError(f"{key.decode()}: {error}") from error
     finally:
         await encryption.close()

@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Protocol
 
 from apimachinery.fields import aggregate
-from apiserver.encryption.ciphers import ENCRYPTED, AesCbc, AesGcm, Cipher, SecretBox, Unreadable
+from apiserver.encryption.ciphers import ENCRYPTED, AesCbc, AesGcm, Cipher, SecretBox, TransformError
 from apiserver.encryption.configuration import EncryptionConfiguration, Keys, Kms, split
 from apiserver.encryption.configuration import ProviderConfiguration as Configured
 
@@ -19,11 +19,11 @@ class EncryptionProvider(Protocol):
     def prefix(self) -> bytes: ...
 
     def seal(self, plain: bytes, place: bytes) -> bytes:
-        """Encrypts a value. Raises `Unreadable` if there is no valid key."""
+        """Encrypts a value. Raises `TransformError` if there is no valid key."""
 
     def open(self, sealed: bytes, place: bytes) -> tuple[bytes, bool]:
         """Decrypts a value, and returns it with whether it should be rewritten with a newer key. Raises
-        `Unreadable`.
+        `TransformError`.
         """
 
 
@@ -37,7 +37,7 @@ class Identity:
 
     def open(self, sealed: bytes, place: bytes) -> tuple[bytes, bool]:
         if sealed.startswith(ENCRYPTED):
-            raise Unreadable(_ENCRYPTED_ALREADY)
+            raise TransformError(_ENCRYPTED_ALREADY)
         return sealed, False
 
 
@@ -59,10 +59,10 @@ class LocalKeys:
             if sealed.startswith(name):
                 try:
                     return cipher.open(sealed[len(name) :], place), position > 0
-                except Unreadable as error:  # two keys may have one name
+                except TransformError as error:  # two keys may have one name
                     reasons.append(str(error))
         missing = f"no matching key was found for the provided {self._family} transformer"
-        raise Unreadable(aggregate(reasons) if reasons else missing)
+        raise TransformError(aggregate(reasons) if reasons else missing)
 
 
 class Providers:
@@ -86,7 +86,7 @@ class Providers:
 
     def open(self, value: bytes, place: bytes) -> tuple[bytes, bool]:
         """Decrypts a value with the provider matching its prefix; returns it with whether it is stale. Raises
-        `Unreadable`.
+        `TransformError`.
         """
         reasons = []
         for position, member in enumerate(self._members):
@@ -94,18 +94,18 @@ class Providers:
                 continue
             try:
                 plain, is_old = member.open(value[len(member.prefix) :], place)
-            except Unreadable as error:
+            except TransformError as error:
                 if member.prefix:
                     reasons.append(str(error))
                 continue
             return plain, is_old or position > 0
-        raise Unreadable(aggregate(reasons) if reasons else "no matching prefix found")
+        raise TransformError(aggregate(reasons) if reasons else "no matching prefix found")
 
 
 PLAIN = Providers([Identity()])
 
 
-class Rules:
+class ProvidersByResource:
     """Which providers each resource has, by (group, plural); `*` stands for all."""
 
     def __init__(self, chosen: Mapping[tuple[str, str], Providers]) -> None:
@@ -121,7 +121,7 @@ class Rules:
         return None
 
 
-def build(configuration: EncryptionConfiguration, plugin: Callable[[Kms], EncryptionProvider]) -> Rules:
+def build(configuration: EncryptionConfiguration, plugin: Callable[[Kms], EncryptionProvider]) -> ProvidersByResource:
     """Builds the providers of each resource. A resource listed in several entries gets all their
     providers, in order.
     """
@@ -130,7 +130,7 @@ def build(configuration: EncryptionConfiguration, plugin: Callable[[Kms], Encryp
         providers = [_provider(one, plugin) for one in entry.providers]
         for resource in entry.resources:
             members.setdefault(split(resource), []).extend(providers)
-    return Rules({key: Providers(found) for key, found in members.items()})
+    return ProvidersByResource({key: Providers(found) for key, found in members.items()})
 
 
 def _provider(one: Configured, plugin: Callable[[Kms], EncryptionProvider]) -> EncryptionProvider:

@@ -12,11 +12,11 @@ import orjson
 
 from apimachinery import protobuf
 from apimachinery.resources import ResourceInfo
-from apiserver.encryption.ciphers import Locked, Unreadable
-from apiserver.encryption.providers import PLAIN, Providers, Rules
+from apiserver.encryption.ciphers import DekNotCachedError, TransformError
+from apiserver.encryption.providers import PLAIN, Providers, ProvidersByResource
 from component_base.clock import Clock
+from component_base.metric_types import Counter
 from component_base.rpc import ClientTls, Code, RpcError
-from component_base.tallies import Counter
 from kinds.resources import RESOURCES
 from kinds.stored import codec
 from kubeclient.etcd3 import EtcdClient, KeyValue, RangeResult
@@ -44,18 +44,18 @@ _PREFIXES[f"{_ROOT}ranges/serviceips"] = ("", "serviceipallocations")
 _PREFIXES[f"{_ROOT}ranges/servicenodeports"] = ("", "servicenodeportallocations")
 
 
-class Chosen(Protocol):
+class ActiveEncryption(Protocol):
     """The encryption in use, which can change at any time."""
 
     @property
-    def rules(self) -> Rules: ...
+    def rules(self) -> ProvidersByResource: ...
 
-    async def unlock(self, locked: Locked) -> None:
-        """Fetches the missing DEK from its KMS plugin. Raises `Unreadable`."""
+    async def unlock(self, locked: DekNotCachedError) -> None:
+        """Fetches the missing DEK from its KMS plugin. Raises `TransformError`."""
 
 
 class EncryptedStore(EtcdClient):
-    def __init__(self, endpoints: Sequence[str], tls: ClientTls | None, clock: Clock, chosen: Chosen) -> None:
+    def __init__(self, endpoints: Sequence[str], tls: ClientTls | None, clock: Clock, chosen: ActiveEncryption) -> None:
         super().__init__(endpoints, tls, clock)
         self._chosen = chosen
 
@@ -74,7 +74,7 @@ class EncryptedStore(EtcdClient):
         if value is not None and (providers := self._providers(key)) is not None:
             try:
                 value = providers.seal(value, key)
-            except Unreadable as error:
+            except TransformError as error:
                 _count(key, "Unknown", "to_storage", "unknown")
                 raise RpcError(Code.UNAVAILABLE, str(error)) from None
             _count(key, "OK", "to_storage", providers.name_of(value))
@@ -100,7 +100,7 @@ class EncryptedStore(EtcdClient):
             return False
         try:
             _, is_old = await self._decrypt(found)
-        except Unreadable:
+        except TransformError:
             return True
         return is_old
 
@@ -120,7 +120,7 @@ class EncryptedStore(EtcdClient):
         try:
             plain, _ = await self._decrypt(kv)
             plain = _converted(kv.key, plain)
-        except Unreadable as error:
+        except TransformError as error:
             raise RpcError(Code.DATA_LOSS, str(error)) from None
         return msgspec.structs.replace(kv, value=plain)
 
@@ -129,7 +129,7 @@ class EncryptedStore(EtcdClient):
         try:
             plain, _ = await self._decrypt(kv)
             plain = _converted(kv.key, plain)
-        except Unreadable as error:
+        except TransformError as error:
             plain = UNREADABLE + str(error).encode()
         return msgspec.structs.replace(kv, value=plain)
 
@@ -146,22 +146,22 @@ class EncryptedStore(EtcdClient):
             _count(kv.key, status, "from_storage", providers.name_of(kv.value))
 
 
-async def plain_json(key: bytes, value: bytes, chosen: Chosen) -> bytes:
-    """Returns a value from a snapshot of the datastore as JSON. Raises Unreadable."""
+async def plain_json(key: bytes, value: bytes, chosen: ActiveEncryption) -> bytes:
+    """Returns a value from a snapshot of the datastore as JSON. Raises TransformError."""
     providers = chosen.rules.of(*resource_of(key.decode())) or PLAIN
     plain, _ = await _open(chosen, providers, key, value)
     return _converted(key, plain)
 
 
-async def _open(chosen: Chosen, providers: Providers, key: bytes, value: bytes) -> tuple[bytes, bool]:
+async def _open(chosen: ActiveEncryption, providers: Providers, key: bytes, value: bytes) -> tuple[bytes, bool]:
     try:
         return providers.open(value, key)
-    except Locked as locked:
+    except DekNotCachedError as locked:
         await chosen.unlock(locked)
     try:
         return providers.open(value, key)
-    except Locked as locked:
-        raise Unreadable(f"the key of {locked} was forgotten") from None
+    except DekNotCachedError as locked:
+        raise TransformError(f"the key of {locked} was forgotten") from None
 
 
 def _count(key: bytes, status: str, kind: str, provider: str) -> None:
@@ -180,12 +180,12 @@ def _to_convert(key: bytes, value: bytes) -> ResourceInfo | None:
 
 
 def _converted(key: bytes, value: bytes) -> bytes:
-    """Returns a decrypted value as JSON. Raises Unreadable if a part of a built-in object would be lost."""
+    """Returns a decrypted value as JSON. Raises TransformError if a part of a built-in object would be lost."""
     if (info := _to_convert(key, value)) is not None:
         try:
             return orjson.dumps(codec.decode(info, value))
         except codec.StorageDecodeError as error:
-            raise Unreadable(f"{UNDECODABLE}{error}") from None
+            raise TransformError(f"{UNDECODABLE}{error}") from None
     if value.startswith(_PROTOBUF):
         with contextlib.suppress(protobuf.WireError):  # a kind that only upstream's apiserver knows stays as it is
             return orjson.dumps(protobuf.decode(value))

@@ -15,7 +15,7 @@ from kinds.apiextensions.custom_resource_definition.validation import approval
 _RESOURCE_NAMES, _KIND_NAMES = ("plural", "singular"), ("kind", "listKind")
 
 
-class Used:
+class UsedNames:
     """The names that other CRDs of the API group already use."""
 
     def __init__(self, others: Iterable[Obj]) -> None:
@@ -27,7 +27,7 @@ class Used:
             self.kinds.update(names.get(field) or "" for field in _KIND_NAMES)
 
 
-def settle(obj: Obj, used: Used, now: float) -> bool:
+def update_status(obj: Obj, used: UsedNames, now: float) -> bool:
     """Updates a CRD's acceptedNames and conditions in place, and returns whether anything changed."""
     status = obj.setdefault("status", {})
     before = (status.get("acceptedNames"), [dict(one) for one in status.get("conditions") or ()])
@@ -46,7 +46,7 @@ def put(obj: Obj, kind: str, state: bool, reason: str, message: str, now: float)
     put_condition(obj, new, timestamps.format(now))
 
 
-def _names(obj: Obj, used: Used, now: float) -> None:
+def _names(obj: Obj, used: UsedNames, now: float) -> None:
     wanted, status = obj["spec"]["names"], obj["status"]
     accepted: Obj = status.get("acceptedNames") or {}
     if wanted == accepted and condition(obj, "NamesAccepted"):

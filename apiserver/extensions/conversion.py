@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Any
 
 from apimachinery import Obj, errors
 from apimachinery.fields import Path, aggregate, quote
-from apimachinery.schema.nodes import DecodeError, Findings
-from apiserver.webhooks.client import WebhookClient, WebhookError, hook_of
+from apimachinery.schema.nodes import DecodeError, DecodeReport
+from apiserver.webhooks.client import WebhookClient, WebhookError, parse_client_config
 from kinds.parts import metadata as rules
 
 if TYPE_CHECKING:
@@ -49,7 +49,7 @@ class Converter:
             "request": {"uid": uid, "desiredAPIVersion": target.api_version, "objects": list(objs)},
         }
         try:
-            response = await self._client.call(hook_of(webhook["clientConfig"]), body, TIMEOUT_SECONDS)
+            response = await self._client.call(parse_client_config(webhook["clientConfig"]), body, TIMEOUT_SECONDS)
             converted = _objects(response, api_version, uid)
         except WebhookError as error:
             raise WebhookError(f"{what} failed: {error}") from error
@@ -97,7 +97,7 @@ def _checked(made: Any, was: Obj, target: "CustomVersion", what: str, which: str
             raise WebhookError(f"{head}: must have the same {word}: {expected} != {got}")
     restored = {**made, "metadata": _metadata(metadata, was["metadata"], head)}
     try:
-        return target.prune(restored, Findings())
+        return target.prune(restored, DecodeReport())
     except DecodeError as error:
         raise WebhookError(f"{head}: {error}") from error
 

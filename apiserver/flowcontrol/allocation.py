@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from msgspec import Struct
 
 from apimachinery import Obj
-from apiserver.flowcontrol.queues import Shape
+from apiserver.flowcontrol.queues import QueuingConfig
 from component_base.rounding import half_away_from_zero
 
 DEFAULT_SHARES = 30
@@ -29,16 +29,16 @@ class LevelSettings:
         self.shares = (0 if self.exempt else DEFAULT_SHARES) if shares is None else int(shares)
         self.lendable_percent = int(part.get("lendablePercent") or 0)
         self.borrowing_percent: int | None = part.get("borrowingLimitPercent")
-        self.shape = Shape()
+        self.shape = QueuingConfig()
         response = part.get("limitResponse") or {}
         if not self.exempt and response.get("type") == "Queue":
             queuing = response.get("queuing") or {}
-            self.shape = Shape(
+            self.shape = QueuingConfig(
                 queuing.get("queues") or 64, queuing.get("handSize") or 8, queuing.get("queueLengthLimit") or 50
             )
 
 
-class Seats(Struct, frozen=True):
+class SeatLimits(Struct, frozen=True):
     """A level's share of the server's seats: nominal, minimum and maximum."""
 
     nominal: int
@@ -46,7 +46,7 @@ class Seats(Struct, frozen=True):
     most: int
 
 
-def nominal(server: int, levels: Sequence[LevelSettings]) -> dict[str, Seats]:
+def nominal(server: int, levels: Sequence[LevelSettings]) -> dict[str, SeatLimits]:
     total = sum(one.shares for one in levels) or 1
     found = {}
     for one in levels:
@@ -55,7 +55,7 @@ def nominal(server: int, levels: Sequence[LevelSettings]) -> dict[str, Seats]:
         borrowing = (
             server if one.borrowing_percent is None else half_away_from_zero(seats * one.borrowing_percent / 100)
         )
-        found[one.name] = Seats(seats, seats - lendable, seats + borrowing)
+        found[one.name] = SeatLimits(seats, seats - lendable, seats + borrowing)
     return found
 
 
@@ -72,7 +72,7 @@ class SeatDemand(Struct):
 
 
 def current(
-    server: int, levels: Sequence[LevelSettings], seats: Mapping[str, Seats], demands: Mapping[str, SeatDemand]
+    server: int, levels: Sequence[LevelSettings], seats: Mapping[str, SeatLimits], demands: Mapping[str, SeatDemand]
 ) -> dict[str, int]:
     """The seat limits of all levels that have one, until the next adjustment."""
     left = server
@@ -115,7 +115,7 @@ def _fair(server: float, items: Mapping[str, tuple[float, float, float]]) -> dic
     return {name: half_away_from_zero(value) for name, value in given(high).items()}
 
 
-def most_seats(seats: Seats, shape: Shape) -> int:
+def most_seats(seats: SeatLimits, shape: QueuingConfig) -> int:
     """Returns the maximum seats for one request: a small share of the priority level that one flow's
     queues can carry.
     """

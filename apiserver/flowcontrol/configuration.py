@@ -11,9 +11,9 @@ from typing import Any
 from apimachinery import Obj
 from apimachinery.resources import ResourceInfo
 from apiserver.flowcontrol import allocation
-from apiserver.flowcontrol.queues import Level, hand_of
-from apiserver.ports import Objects, User
-from apiserver.request.head import RequestTarget
+from apiserver.flowcontrol.queues import PriorityLevel, hand_of
+from apiserver.interfaces import Objects, User
+from apiserver.request.request_info import RequestInfo
 from component_base.distribution import Distribution
 from component_base.free_memory import empty_at_rest
 from kinds.flowcontrol.priorities import MANDATORY, built_in
@@ -21,12 +21,12 @@ from kinds.rbac.rules import is_listed
 from kinds.resources import require
 
 #: Clients choose names and paths, so the cache must be bounded.
-MAX_REMEMBERED = 20_000
+MAX_CACHED_FLOWS = 20_000
 SECONDS = (0, 0.005, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10, 15, 30)
 
 
 @dataclass(slots=True)
-class Counts:
+class FlowMetrics:
     """Counters of the requests of one FlowSchema on one level."""
 
     dispatched: int = 0
@@ -41,9 +41,9 @@ class Flow:
     """An APF flow: its FlowSchema, priority level, shuffle-sharded queues and response headers."""
 
     schema: "FlowSchema"
-    level: Level
+    level: PriorityLevel
     hand: tuple[int, ...]
-    counts: Counts
+    counts: FlowMetrics
     most_seats: int
     marks: tuple[tuple[bytes, bytes], ...]
 
@@ -57,10 +57,10 @@ class Configuration:
         self._objects = objects
         self._schemas: list[FlowSchema] = []
         self.settings: list[allocation.LevelSettings] = []
-        self.seats: dict[str, allocation.Seats] = {}
-        self.levels: dict[str, Level] = {}
+        self.seats: dict[str, allocation.SeatLimits] = {}
+        self.levels: dict[str, PriorityLevel] = {}
         self._wishes: dict[str, allocation.SeatDemand] = {}
-        self.counts: dict[tuple[str, str], Counts] = {}
+        self.counts: dict[tuple[str, str], FlowMetrics] = {}
         self._remembered: dict[tuple[object, ...], Flow] = {}
         #: The rules that name a user or its groups: most do not, and the requests of one user differ in many ways.
         self._of_users: dict[tuple[str, tuple[str, ...]], list[tuple[FlowSchema, Obj]]] = {}
@@ -81,7 +81,7 @@ class Configuration:
 
     # -- Called for requests
 
-    def flow(self, user: User, target: RequestTarget) -> Flow:
+    def flow(self, user: User, target: RequestInfo) -> Flow:
         if self._stale:
             self._digest()
         resource = target.resource
@@ -97,7 +97,7 @@ class Configuration:
         )
         found = self._remembered.get(key)
         if found is None:
-            if len(self._remembered) >= MAX_REMEMBERED:
+            if len(self._remembered) >= MAX_CACHED_FLOWS:
                 self._forget()
             found = self._remembered[key] = self._classify(user, target)
         return found
@@ -106,14 +106,14 @@ class Configuration:
         self._remembered.clear()
         self._of_users.clear()
 
-    def _classify(self, user: User, target: RequestTarget) -> Flow:
+    def _classify(self, user: User, target: RequestInfo) -> Flow:
         who = user.name, user.groups
         if who not in self._of_users:
             self._of_users[who] = [(one, rule) for one in self._schemas for rule in one.rules_about(user)]
         schema = next((one for one, rule in self._of_users[who] if matches(rule, target)), self._schemas[-1])
         level = self.levels[schema.level]
         held = self.seats[schema.level]
-        counts = self.counts[level.name, schema.name] = self.counts.get((level.name, schema.name)) or Counts()
+        counts = self.counts[level.name, schema.name] = self.counts.get((level.name, schema.name)) or FlowMetrics()
         marks = (
             (b"x-kubernetes-pf-flowschema-uid", schema.uid.encode()),
             (b"x-kubernetes-pf-prioritylevel-uid", level.uid.encode()),
@@ -142,7 +142,7 @@ class Configuration:
             level = self.levels.get(one.name)
             if level is None:
                 limit = None if one.exempt else self.seats[one.name].nominal
-                self.levels[one.name] = level = Level(one.name, one.uid, limit, one.shape)
+                self.levels[one.name] = level = PriorityLevel(one.name, one.uid, limit, one.shape)
                 self._wishes[one.name] = allocation.SeatDemand()
             level.uid = one.uid
         known = [FlowSchema(obj) for obj in schemas.values()]
@@ -191,14 +191,14 @@ class FlowSchema:
         """The rules that name the user or one of its groups."""
         return [rule for rule in self._rules if any(_subject(one, user) for one in rule.get("subjects") or ())]
 
-    def flow(self, user: User, target: RequestTarget) -> str:
+    def flow(self, user: User, target: RequestInfo) -> str:
         """Returns the request's flow distinguisher. Requests with the same one share queues."""
         if self.distinguisher == "ByUser":
             return user.name
         return target.namespace if self.distinguisher == "ByNamespace" else ""
 
 
-def matches(rule: Mapping[str, Any], target: RequestTarget) -> bool:
+def matches(rule: Mapping[str, Any], target: RequestInfo) -> bool:
     if target.resource:
         return any(_resource_rule(one, target) for one in rule.get("resourceRules") or ())
     return any(_path_rule(one, target) for one in rule.get("nonResourceRules") or ())
@@ -220,7 +220,7 @@ def _subject(subject: Mapping[str, Any], user: User) -> bool:
     return False
 
 
-def _resource_rule(rule: Mapping[str, Any], target: RequestTarget) -> bool:
+def _resource_rule(rule: Mapping[str, Any], target: RequestInfo) -> bool:
     resource = f"{target.resource}/{target.subresource}" if target.subresource else target.resource
     if not (
         is_listed(rule.get("verbs"), target.verb)
@@ -233,7 +233,7 @@ def _resource_rule(rule: Mapping[str, Any], target: RequestTarget) -> bool:
     return is_listed(rule.get("namespaces"), target.namespace)
 
 
-def _path_rule(rule: Mapping[str, Any], target: RequestTarget) -> bool:
+def _path_rule(rule: Mapping[str, Any], target: RequestInfo) -> bool:
     if not is_listed(rule.get("verbs"), target.verb):
         return False
     for path in rule.get("nonResourceURLs") or ():

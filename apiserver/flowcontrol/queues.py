@@ -15,12 +15,12 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 #: Upstream's guess for the duration of a request.
-GUESS_SECONDS = 0.003
+ESTIMATED_SERVICE_SECONDS = 0.003
 QUEUE_FULL, CONCURRENCY_LIMIT, TIME_OUT = "queue-full", "concurrency-limit", "time-out"
 
 
 @dataclass(frozen=True, slots=True)
-class Shape:
+class QueuingConfig:
     """A priority level's queue count, hand size and queue length limit. With 0 queues, excess requests are rejected."""
 
     queues: int = 0
@@ -49,7 +49,7 @@ class Ticket:
 
     WAITING, EXECUTING, DONE = range(3)
 
-    def __init__(self, level: "Level", queue: Queue | None, seats: int, arrived: float) -> None:
+    def __init__(self, level: "PriorityLevel", queue: Queue | None, seats: int, arrived: float) -> None:
         self.level = level
         self.queue = queue
         self.seats = seats
@@ -59,23 +59,23 @@ class Ticket:
         self.start: Callable[[], None] | None = None
 
 
-class QueuesFull(Exception):
+class QueuesFullError(Exception):
     """The queues are full; the text is the reason in upstream's metrics."""
 
 
-class Level:
+class PriorityLevel:
     """One priority level. With `limit` None it is exempt: it only counts, and every request starts at once."""
 
-    def __init__(self, name: str, uid: str, limit: int | None, shape: Shape = Shape()) -> None:
+    def __init__(self, name: str, uid: str, limit: int | None, shape: QueuingConfig = QueuingConfig()) -> None:
         self.name = name
         self.uid = uid
         self.limit = limit
-        self.drops = Drops()
+        self.drops = DroppedRequestsTracker()
         self.executing = 0
         self.seats_executing = 0
         self.waiting = 0
         self.seats_waiting = 0
-        self.demand = Demand()
+        self.demand = SeatDemandIntegrator()
         self.shape = shape
         self.queues = [Queue(index) for index in range(shape.queues)]
         #: Queues with waiting requests, and when the first of these would finish. Equals take turns, in this order.
@@ -85,7 +85,7 @@ class Level:
         self._virtual = 0.0
         self._at = 0.0
 
-    def reshape(self, limit: int | None, shape: Shape, now: float) -> None:
+    def reshape(self, limit: int | None, shape: QueuingConfig, now: float) -> None:
         """Applies new settings. Waiting requests keep their places; queues that are no longer used drain."""
         self._advance(now)
         self.limit = limit
@@ -98,17 +98,17 @@ class Level:
     # -- Requests
 
     def arrive(self, hand: tuple[int, ...], seats: int, now: float) -> Ticket:
-        """Dispatches or enqueues a request, and returns a ticket whose state says which. Raises `QueuesFull`."""
+        """Dispatches or enqueues a request, and returns a ticket whose state says which. Raises `QueuesFullError`."""
         self._advance(now)
         if self.limit is None or not hand:
             if not self._fits(seats):
-                raise QueuesFull(CONCURRENCY_LIMIT)
+                raise QueuesFullError(CONCURRENCY_LIMIT)
             ticket = Ticket(self, None, seats, now)
             self._begin(ticket, now)
             return ticket
         queue = self._choose(hand)
         if len(queue.waiting) >= self.shape.length and self.seats_executing >= self.limit:
-            raise QueuesFull(QUEUE_FULL)
+            raise QueuesFullError(QUEUE_FULL)
         ticket = Ticket(self, queue, seats, now)
         if not queue.executing and not queue.waiting:
             self._busy += 1
@@ -137,7 +137,7 @@ class Level:
             if queue is not None:
                 queue.executing -= 1
                 queue.seats_executing -= ticket.seats
-                queue.next_turn -= (GUESS_SECONDS - (now - ticket.begun)) * ticket.seats
+                queue.next_turn -= (ESTIMATED_SERVICE_SECONDS - (now - ticket.begun)) * ticket.seats
                 self._line_up(queue)
         elif queue is not None:
             self._take_out(queue, ticket)
@@ -176,14 +176,14 @@ class Level:
         under overload.
         """
         if queue.waiting:
-            self._lines[queue] = queue.next_turn + GUESS_SECONDS * queue.waiting[0].seats
+            self._lines[queue] = queue.next_turn + ESTIMATED_SERVICE_SECONDS * queue.waiting[0].seats
 
     def _begin(self, ticket: Ticket, now: float) -> None:
         ticket.state, ticket.begun = Ticket.EXECUTING, now
         self.executing += 1
         self.seats_executing += ticket.seats
         if ticket.queue is not None:
-            ticket.queue.next_turn += GUESS_SECONDS * ticket.seats
+            ticket.queue.next_turn += ESTIMATED_SERVICE_SECONDS * ticket.seats
             ticket.queue.executing += 1
             ticket.queue.seats_executing += ticket.seats
         self.demand.note(now, self.seats_executing + self.seats_waiting)
@@ -207,7 +207,7 @@ class Level:
         self._at = now
 
 
-class Demand:
+class SeatDemandIntegrator:
     """The demand for seats over a period: maximum, mean and deviation."""
 
     __slots__ = ("_at", "_integral", "_since", "_squares", "_value", "highest")
@@ -240,7 +240,7 @@ class Demand:
         return found
 
 
-def hand_of(schema: str, flow: str, shape: Shape) -> tuple[int, ...]:
+def hand_of(schema: str, flow: str, shape: QueuingConfig) -> tuple[int, ...]:
     """The indices of a flow's queues, all different, from its hash; always the same for the same flow and shape."""
     if not shape.queues:
         return ()
@@ -259,7 +259,7 @@ MAX_SECONDS = 32
 MANY = 3
 
 
-class Drops:
+class DroppedRequestsTracker:
     """Computes Retry-After from a priority level's rejections per second. `now` must not decrease."""
 
     def __init__(self) -> None:

@@ -10,7 +10,7 @@ import orjson
 
 from apimachinery import Obj
 from apimachinery.resources import ResourceInfo
-from apiserver.openapi import custom, operations, schemas
+from apiserver.openapi import crd_schemas, operations, schemas
 from apiserver.openapi.operations import JSON, META, OBJECTS, TEXT, Names, Operation, place_of
 from apiserver.openapi.parameters import Parameter
 from apiserver.openapi.schemas import V2, V3
@@ -27,15 +27,17 @@ def info_block(version: str) -> Obj:
     return {"title": "Kubernetes", "version": version}
 
 
-class Part(NamedTuple):
-    """The paths, definitions and parameters that some resources contribute to the OpenAPI v2 document (`whole.py`)."""
+class V2Fragment(NamedTuple):
+    """The paths, definitions and parameters that some resources contribute to the OpenAPI v2 document
+    (`v2_document.py`).
+    """
 
     paths: Obj
     definitions: Obj
     parameters: Obj
 
 
-def builtin(resources: Iterable[ResourceInfo]) -> Part:
+def builtin(resources: Iterable[ResourceInfo]) -> V2Fragment:
     """Builds the OpenAPI v2 fragment for all built-in resources, their groups and the non-resource paths."""
     definitions, listed = schemas.load(V2), list(resources)
     found: list[Operation] = [*of_server()]
@@ -45,17 +47,17 @@ def builtin(resources: Iterable[ResourceInfo]) -> Part:
     return _part(found, definitions)
 
 
-def custom_kind(info: ResourceInfo) -> Part:
+def custom_kind(info: ResourceInfo) -> V2Fragment:
     """Builds the OpenAPI v2 fragment for a custom resource. Shared schemas are in the built-in fragment."""
-    own = custom.definitions(info, V2)
+    own = crd_schemas.definitions(info, V2)
     found = [*_of_resources((info,), {**_of_all_kinds(V2), **own}, V2)]
     return _part(found, own)
 
 
-def _part(found: list[Operation], definitions: dict[str, Obj]) -> Part:
+def _part(found: list[Operation], definitions: dict[str, Obj]) -> V2Fragment:
     shared: dict[str, Obj] = {}
     paths = {path: _path_item_v2(grouped, shared) for path, grouped in _by_path(found)}
-    return Part(paths, schemas.reachable(definitions, _used(found)), shared)
+    return V2Fragment(paths, schemas.reachable(definitions, _used(found)), shared)
 
 
 def _used(found: Iterable[Operation]) -> set[str]:
@@ -65,16 +67,16 @@ def _used(found: Iterable[Operation]) -> set[str]:
 @cache
 def _of_all_kinds(dialect: int) -> dict[str, Obj]:
     """The schemas that every custom resource refers to."""
-    return schemas.reachable(schemas.load(dialect), custom.SHARED)
+    return schemas.reachable(schemas.load(dialect), crd_schemas.SHARED)
 
 
 def _of_resources(resources: Sequence[ResourceInfo], definitions: dict[str, Obj], dialect: int) -> Iterator[Operation]:
     """Adds the schemas of custom resources to `definitions`."""
     for info in resources:
-        definitions |= custom.definitions(info, dialect)
+        definitions |= crd_schemas.definitions(info, dialect)
     names: Names = schemas.by_kind(definitions)
     for info in resources:
-        yield from operations.Resource(info, names).operations()
+        yield from operations.ResourceOperations(info, names).operations()
 
 
 def _by_path(found: Iterable[Operation]) -> Iterable[tuple[str, list[Operation]]]:

@@ -80,7 +80,7 @@ def place_of(group: str, version: str = "") -> tuple[str, str]:
     return joined(group, True) + joined(version, True), tag
 
 
-class Resource:
+class ResourceOperations:
     """Describes all operations of a resource."""
 
     def __init__(self, info: ResourceInfo, names: Names) -> None:

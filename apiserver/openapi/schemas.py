@@ -10,7 +10,7 @@ from typing import Any
 import orjson
 
 from apimachinery import Obj
-from apimachinery.schema import definitions, facts
+from apimachinery.schema import definitions, field_tags
 
 #: What the package does not describe.
 _DESCRIPTIONS = {
@@ -95,7 +95,7 @@ def _set_default(field: Obj, value: Any) -> None:
 def _add_defaults(name: str, schema: Obj, found: Mapping[str, Obj]) -> None:
     """Adds the defaults of version 3: fields that are not pointers in Go always have a value."""
     needed = schema.get("required", ())
-    dropped = {key for key, fact in facts.by_name(name).items() if fact.drops_zero}
+    dropped = {key for key, fact in field_tags.by_name(name).items() if fact.drops_zero}
     for key, one in schema.get("properties", {}).items():
         if "allOf" in one or "$ref" in one:
             target = (one["allOf"][0] if "allOf" in one else one)["$ref"].rpartition("/")[2]

@@ -19,21 +19,21 @@ from apimachinery.resources import ResourceInfo
 from apimachinery.schema import definitions
 from apiserver.catalog import Catalog
 from apiserver.openapi import documents
-from apiserver.openapi.documents import Part
-from apiserver.openapi.whole import BINARY, TEXT, Whole
-from apiserver.request.exchange import Exchange, Header
+from apiserver.openapi.documents import V2Fragment
+from apiserver.openapi.v2_document import BINARY, TEXT, V2Document
+from apiserver.request.exchange import Header, HttpExchange
 from component_base.free_memory import empty_at_rest
 
 #: Makes a compressed document of the resources that it describes; runs on another thread.
 Build = Callable[[Sequence[ResourceInfo]], bytes]
 JSON_TYPE = "application/json"
 #: The URL contains the document's hash, so its contents never change: kubectl caches the response on disk.
-_FOR_EVER = ((b"cache-control", b"public, max-age=31536000, immutable"),)
+_IMMUTABLE = ((b"cache-control", b"public, max-age=31536000, immutable"),)
 #: Clients write an `@` instead of the first dot of `v2.v1`, which would not be a valid media type in a response.
 _PROTOBUF = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf"
 
 
-class Others(Protocol):
+class ExtensionOpenApi(Protocol):
     """The OpenAPI documents of other API servers."""
 
     def answers(self, group: str, version: str) -> bool: ...
@@ -45,7 +45,7 @@ class Others(Protocol):
 
     async def v2(self) -> Mapping[str, bytes]: ...
 
-    def part(self, known: Mapping[str, int], documents: Mapping[str, bytes]) -> Part:
+    def part(self, known: Mapping[str, int], documents: Mapping[str, bytes]) -> V2Fragment:
         """Returns the extension API servers' OpenAPI v2 fragment. `known` maps local definition names to hashes."""
 
 
@@ -59,18 +59,18 @@ class Document(NamedTuple):
 
 
 class OpenApi:
-    def __init__(self, catalog: Catalog, server_version: str, others: Others | None = None) -> None:
+    def __init__(self, catalog: Catalog, server_version: str, others: ExtensionOpenApi | None = None) -> None:
         self._catalog = catalog
         self._others = others
         self._version = server_version
-        self._whole = {"v2": Whole(TEXT, server_version), "v2.pb": Whole(BINARY, server_version)}
+        self._whole = {"v2": V2Document(TEXT, server_version), "v2.pb": V2Document(BINARY, server_version)}
         self._kept: dict[str, Document] = {}
         self._building = asyncio.Lock()
-        empty_at_rest(self._forget_at_rest)
+        empty_at_rest(self._evict_when_idle)
         #: Why the last document could not be built.
         self.problem = ""
 
-    async def __call__(self, exchange: Exchange) -> bool:
+    async def __call__(self, exchange: HttpExchange) -> bool:
         """Serves the request if its path is one of OpenAPI's; returns whether it was."""
         path = exchange.path.rstrip("/")
         if not path.startswith("/openapi/v"):
@@ -101,11 +101,11 @@ class OpenApi:
     async def check(self) -> str:
         return self.problem
 
-    def _joined(self, whole: Whole, theirs: Mapping[str, bytes], resources: Sequence[ResourceInfo]) -> bytes:
+    def _joined(self, whole: V2Document, theirs: Mapping[str, bytes], resources: Sequence[ResourceInfo]) -> bytes:
         whole.update(resources)
         return whole.document(self._others.part(whole.marks(), theirs) if self._others and theirs else None)
 
-    async def _v3(self, exchange: Exchange, name: str) -> None:
+    async def _v3(self, exchange: HttpExchange, name: str) -> None:
         if name in self._roots():
             found = await self._get(name, lambda _: _encoded(documents.root_v3(name, self._version)))
         else:
@@ -114,7 +114,7 @@ class OpenApi:
         if requested_hash and requested_hash != found.etag:
             await exchange.answer(301, b"", JSON_TYPE, [(b"location", _address(name, found.etag).encode())])
             return
-        await self._send(exchange, found, JSON_TYPE, _FOR_EVER if requested_hash else ())
+        await self._send(exchange, found, JSON_TYPE, _IMMUTABLE if requested_hash else ())
 
     async def _of_version(self, name: str, group: str, version: str) -> Document:
         if self._others is not None and self._others.answers(group, version):
@@ -180,7 +180,7 @@ class OpenApi:
             except errors.StatusError:
                 del self._kept[name]
 
-    def _forget_at_rest(self) -> None:
+    def _evict_when_idle(self) -> None:
         """Evicts obsolete documents when idle, since the next request may be far off."""
         if not self._building.locked():  # otherwise a thread may be using them
             self._forget_gone()
@@ -197,7 +197,7 @@ class OpenApi:
         return data
 
     @staticmethod
-    async def _send(exchange: Exchange, found: Document, content_type: str, extra: Iterable[Header] = ()) -> None:
+    async def _send(exchange: HttpExchange, found: Document, content_type: str, extra: Iterable[Header] = ()) -> None:
         headers = [(b"etag", f'"{found.etag}"'.encode()), (b"vary", b"Accept-Encoding, Accept"), *extra]
         if found.etag in exchange.headers.get("if-none-match", ""):
             await exchange.answer(304, b"", content_type, headers)

@@ -9,18 +9,24 @@ from dataclasses import replace
 from urllib.parse import urlencode
 
 from apimachinery import Obj, errors
-from apiserver.ports import Call, Receive, Scope, Send
+from apiserver.interfaces import Receive, Scope, Send, SubresourceRequest
 from apiserver.proxy.forward import forward, upgrade
-from apiserver.proxy.target import Locator, ProxyTarget, Transport, choose_container
-from apiserver.request.head import is_true
+from apiserver.proxy.target import ProxyTarget, ProxyTargetResolver, Transport, choose_container
+from apiserver.request.request_info import is_true
 
 #: API option -> kubelet parameter
 SWITCHES = (("stdin", "input"), ("stdout", "output"), ("stderr", "error"), ("tty", "tty"))
-MakePath = Callable[[Call, Obj], str]
+MakePath = Callable[[SubresourceRequest, Obj], str]
 
 
 async def stream(
-    locator: Locator, transport: Transport, make_path: MakePath, call: Call, scope: Scope, receive: Receive, send: Send
+    locator: ProxyTargetResolver,
+    transport: Transport,
+    make_path: MakePath,
+    call: SubresourceRequest,
+    scope: Scope,
+    receive: Receive,
+    send: Send,
 ) -> None:
     """Proxies exec, attach or port-forward to the pod's kubelet. `make_path` returns the kubelet's path and query."""
     if scope["method"] not in ("GET", "POST"):
@@ -33,7 +39,7 @@ async def stream(
     await upgrade(transport, replace(await locator.kubelet(node), path=path), scope)
 
 
-def container_path(call: Call, pod: Obj) -> str:
+def container_path(call: SubresourceRequest, pod: Obj) -> str:
     """Returns the kubelet URL path and query for `exec` or `attach`; only `exec` has a command."""
     params = dict(reversed(call.query))
     container = choose_container(pod, params.get("container", ""))
@@ -42,16 +48,18 @@ def container_path(call: Call, pod: Obj) -> str:
     return f"/{call.subresource}/{call.namespace}/{call.name}/{container}?{urlencode(query)}"
 
 
-def port_forward_path(call: Call, pod: Obj) -> str:
+def port_forward_path(call: SubresourceRequest, pod: Obj) -> str:
     ports = ",".join(value for key, value in call.query if key == "ports")
     path = f"/portForward/{call.namespace}/{call.name}"
     return f"{path}?{urlencode([('port', ports)])}" if ports else path
 
 
-Find = Callable[[Call], Awaitable[ProxyTarget]]
+Find = Callable[[SubresourceRequest], Awaitable[ProxyTarget]]
 
 
-async def relay(transport: Transport, find: Find, call: Call, scope: Scope, receive: Receive, send: Send) -> None:
+async def relay(
+    transport: Transport, find: Find, call: SubresourceRequest, scope: Scope, receive: Receive, send: Send
+) -> None:
     """Handles the `proxy` subresource of a pod, Service or node; `find` resolves the target."""
     target = await find(call)
     # The path is split as the client sent it: decoding and encoding changes some paths.

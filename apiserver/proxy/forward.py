@@ -11,10 +11,10 @@ from contextlib import closing, suppress
 from typing import Any
 
 from apimachinery import errors
-from apiserver.ports import Receive, Scope, Send
-from apiserver.proxy.rewriting import Links, Page, Unpacked
+from apiserver.interfaces import Receive, Scope, Send
+from apiserver.proxy.link_rewriting import Decompressor, HtmlRewriter, UrlRewriter
 from apiserver.proxy.target import ProxyTarget, Transport
-from apiserver.request.head import TOKEN_PROTOCOL, without
+from apiserver.request.request_info import TOKEN_PROTOCOL, without
 from component_base.late_httpx import httpx
 from component_base.tasks import first_of
 from serving.byte_streams import BackendStream
@@ -33,13 +33,13 @@ async def forward(
         raise errors.service_unavailable(f"error trying to reach service: {target.why(error)}") from error
     try:
         host = dict(scope["headers"]).get(b"host", b"").decode("latin-1")
-        links = Links(prefix, frozenset((target.authority, host))) if prefix else None
-        await while_present(receive, relay(response, send, links))
+        links = UrlRewriter(prefix, frozenset((target.authority, host))) if prefix else None
+        await until_disconnect(receive, relay(response, send, links))
     finally:
         await response.aclose()
 
 
-async def relay(response: httpx.Response, send: Send, links: Links | None = None) -> None:
+async def relay(response: httpx.Response, send: Send, links: UrlRewriter | None = None) -> None:
     """Streams the backend response to the client as it is; with `links`, HTML and redirects are rewritten."""
     headers = [(name.lower(), value) for name, value in response.headers.raw if name.lower() not in HOP]
     page = unpacked = None
@@ -50,9 +50,9 @@ async def relay(response: httpx.Response, send: Send, links: Links | None = None
         kind = response.headers.get("content-type", "").partition(";")[0].strip().lower()
         if kind == "text/html" and response.request.method != "HEAD":
             with suppress(KeyError):  # an encoding that we cannot unpack
-                unpacked = Unpacked(response.headers.get("content-encoding", ""))
+                unpacked = Decompressor(response.headers.get("content-encoding", ""))
         if unpacked is not None:
-            page = Page(links)
+            page = HtmlRewriter(links)
             headers = [(name, value) for name, value in headers if name not in (b"content-length", b"content-encoding")]
     await send({"type": "http.response.start", "status": response.status_code, "headers": headers})
     try:
@@ -108,7 +108,7 @@ def forwarded(headers: Iterable[tuple[bytes, bytes]]) -> Headers:
     return without(headers, DROPPED, DROPPED_PREFIXES, TOKEN_PROTOCOL)
 
 
-async def while_present(receive: Receive, work: Coroutine[Any, Any, Any]) -> Any:
+async def until_disconnect(receive: Receive, work: Coroutine[Any, Any, Any]) -> Any:
     """Returns the result of `work`, or cancels it and returns None when the client disconnects. Read the body first."""
 
     async def gone() -> None:

@@ -8,12 +8,12 @@ from urllib.parse import urlencode
 
 from apimachinery import errors, timestamps
 from apimachinery.fields import FieldError, Path, forbidden, invalid, not_supported
-from apiserver.messages import BASE64, BINARY, MessageAnswer, wants_messages
-from apiserver.ports import Call, Receive, Scope, Send
-from apiserver.proxy.forward import while_present
-from apiserver.proxy.target import Locator, Transport, choose_container
-from apiserver.request.head import is_true
-from apiserver.request.queries import whole_number
+from apiserver.interfaces import Receive, Scope, Send, SubresourceRequest
+from apiserver.proxy.forward import until_disconnect
+from apiserver.proxy.target import ProxyTargetResolver, Transport, choose_container
+from apiserver.request.query_parameters import whole_number
+from apiserver.request.request_info import is_true
+from apiserver.websocket_response import BASE64, BINARY, WebSocketResponse, is_websocket_request
 from component_base.late_httpx import httpx
 
 STREAMS = ("All", "Stderr", "Stdout")
@@ -21,11 +21,16 @@ ERROR_BYTES = 50_000
 
 
 async def answer(
-    locator: Locator, transport: Transport, call: Call, scope: Scope, receive: Receive, send: Send
+    locator: ProxyTargetResolver,
+    transport: Transport,
+    call: SubresourceRequest,
+    scope: Scope,
+    receive: Receive,
+    send: Send,
 ) -> None:
     if scope["method"] != "GET":
         raise errors.method_not_allowed()
-    websocket = MessageAnswer(scope, (BINARY, BASE64)) if wants_messages(scope) else None
+    websocket = WebSocketResponse(scope, (BINARY, BASE64)) if is_websocket_request(scope) else None
     if websocket is not None:
         send, receive = websocket.send, websocket.receive
     query = kubelet_query(call.name, call.query)
@@ -50,9 +55,9 @@ async def answer(
     response.headers.pop("content-encoding", None)  # none was requested, and httpx would inflate it without a limit
     try:
         if not 200 <= response.status_code <= 206:
-            raise await refusal(response, call.name)
+            raise await kubelet_error(response, call.name)
         await start(send)
-        is_complete = await while_present(receive, _pump(response, send))
+        is_complete = await until_disconnect(receive, _pump(response, send))
         if websocket is not None:
             await websocket.finish(is_complete=bool(is_complete))
         elif is_complete:  # otherwise the response lacks its end, which tells the client that the log is truncated
@@ -79,7 +84,7 @@ async def _pump(response: httpx.Response, send: Send) -> bool:
     return True
 
 
-async def refusal(response: httpx.Response, name: str) -> errors.StatusError:
+async def kubelet_error(response: httpx.Response, name: str) -> errors.StatusError:
     """Converts the kubelet's plain text error to a Status."""
     text = ""
     async for chunk in response.aiter_text():

@@ -3,10 +3,10 @@
 from functools import partial
 from typing import NamedTuple
 
-from apiserver.ports import Connector, Objects
+from apiserver.interfaces import Connector, Objects
 from apiserver.proxy import logs
 from apiserver.proxy.connections import container_path, port_forward_path, relay, stream
-from apiserver.proxy.target import Locator, Transport
+from apiserver.proxy.target import ProxyTargetResolver, Transport
 from component_base.flags import FlagSet, Values
 from component_base.rng import Rng, system_rng
 
@@ -30,7 +30,9 @@ def build(values: Values, objects: Objects, rng: Rng | None = None) -> Proxies:
     """Builds the proxy handlers. Raises FileNotFoundError or ssl.SSLError for a missing or mismatched key pair."""
     names = "kubelet-client-certificate", "kubelet-client-key", "kubelet-certificate-authority"
     transport = Transport(*(values[name] for name in names))
-    locator = Locator(objects, values["kubelet-preferred-address-types"], values["kubelet-port"], rng or system_rng())
+    locator = ProxyTargetResolver(
+        objects, values["kubelet-preferred-address-types"], values["kubelet-port"], rng or system_rng()
+    )
     connectors: dict[tuple[str, str], Connector] = {
         ("pods", "log"): partial(logs.answer, locator, transport),
         ("pods", "exec"): partial(stream, locator, transport, container_path),

@@ -10,10 +10,10 @@ from functools import partial
 from pathlib import Path
 
 from apimachinery import Obj, errors
-from apimachinery.integers import int64, natural
-from apiserver import destinations
-from apiserver.ports import Objects
-from apiserver.webhooks.services import Address, describe, port_name
+from apimachinery.integers import int64, parse_unsigned
+from apiserver import proxy_address_check
+from apiserver.interfaces import Objects
+from apiserver.webhooks.service_resolver import Address, describe, port_name
 from component_base import server_trust
 from component_base.late_httpx import httpx
 from component_base.rng import Rng
@@ -36,7 +36,7 @@ class ProxyTarget(Address):
         return describe(error, self.authority, self.host)
 
 
-class Locator:
+class ProxyTargetResolver:
     """Resolves nodes, pods and Services to proxy targets. Raises StatusError if the target cannot be used."""
 
     def __init__(self, objects: Objects, address_types: Sequence[str], kubelet_port: int, rng: Rng) -> None:
@@ -60,7 +60,7 @@ class Locator:
         """Finds the node for `name`, `name:port` or `scheme:name:port`."""
         scheme, name, port = split_identifier(identifier, "node")
         kubelet = await self.kubelet(name)
-        await destinations.require_host(kubelet.host)
+        await proxy_address_check.require_host(kubelet.host)
         if not port or port == str(kubelet.port):
             return kubelet
         return ProxyTarget(kubelet.host, port_number(port), scheme or "http", verify=False)
@@ -73,7 +73,7 @@ class Locator:
             port = next((str(one["ports"][0]["containerPort"]) for one in containers if one.get("ports")), "")
         status = pod.get("status") or {}
         address = status.get("podIP") or next((one["ip"] for one in status.get("podIPs") or () if one.get("ip")), "")
-        destinations.require(address)
+        proxy_address_check.require(address)
         default = 443 if scheme == "https" else 80
         return ProxyTarget(address, port_number(port) if port else default, scheme or "http", verify=False)
 
@@ -92,7 +92,9 @@ class Locator:
             candidates += [
                 (address["ip"], numbers[0])
                 for address in subset.get("addresses") or ()
-                if numbers and destinations.may_go(address["ip"]) and self._is_a_pods(address, namespace)
+                if numbers
+                and proxy_address_check.is_proxyable_ip(address["ip"])
+                and self._is_pod_address(address, namespace)
             ]
         if not candidates:
             shown = identifier if endpoints.get("subsets") else name
@@ -100,7 +102,7 @@ class Locator:
         host, found = candidates[self._rng.randrange(len(candidates))]
         return ProxyTarget(host, found, scheme or "http", verify=False)
 
-    def _is_a_pods(self, address: Obj, namespace: str) -> bool:
+    def _is_pod_address(self, address: Obj, namespace: str) -> bool:
         """Whether a pod of the namespace has this address: users can write any address into endpoints."""
         reference = address.get("targetRef") or {}
         if reference.get("kind") != "Pod" or reference.get("namespace", namespace) != namespace:
@@ -152,7 +154,7 @@ def split_identifier(identifier: str, word: str) -> tuple[str, str, str]:
 
 
 def port_number(text: str) -> int:
-    if not (port := natural(text)) or port > 65535:
+    if not (port := parse_unsigned(text)) or port > 65535:
         raise errors.bad_request(f'invalid port "{text}"')
     return port
 

@@ -2,8 +2,8 @@
 
 from apimachinery import Obj, errors
 from apimachinery.fields import FieldError, Path, forbidden
-from apiserver.ports import Objects
-from apiserver.registry.writer import Side
+from apiserver.interfaces import Objects
+from apiserver.registry.writer import WriteHook
 from kinds import validation
 from kinds.resources import require
 
@@ -12,7 +12,7 @@ _REQUESTS = Path("spec").child("devices", "requests")
 _RESULTS = Path("status").child("allocation", "devices", "results")
 
 
-class AdminAccess(Side):
+class AdminAccess(WriteHook):
     """Checks adminAccess when a ResourceClaim or ResourceClaimTemplate is created; the spec is immutable afterwards."""
 
     def __init__(self, objects: Objects, plural: str) -> None:

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from apimachinery import Obj
 from apimachinery.conditions import condition
 from apimachinery.errors import tolerate
-from apiserver.ports import Objects
+from apiserver.interfaces import Objects
 from component_base.rng import Rng
 from kinds.networking.service_ranges import Network, has_address, networks
 from kinds.resources import require
@@ -18,15 +18,15 @@ _RANDOM_TRIES = 64
 MANAGED_BY, ALLOCATOR = "ipaddress.kubernetes.io/managed-by", "ipallocator.k8s.io"
 
 
-class AddressRefused(Exception):
+class IPAllocationError(Exception):
     """The address cannot be allocated; the text is upstream's."""
 
 
-class ClusterIPs:
+class ClusterIPAllocator:
     def __init__(self, objects: Objects, networks: Sequence[Network], rng: Rng) -> None:
         """`networks` are those of the flag; the ServiceCIDRs add theirs."""
         self._objects = objects
-        self._ranges = ServiceRanges(objects, networks)
+        self._ranges = ServiceCIDRs(objects, networks)
         self._rng = rng
         self._info = require("networking.k8s.io/v1", "ipaddresses")
 
@@ -36,17 +36,19 @@ class ClusterIPs:
         return self._ranges.known
 
     async def take(self, address: str, namespace: str, name: str, dry_run: bool) -> None:
-        """Allocates a specific cluster IP. Raises `AddressRefused` if it is in use or outside all ready
+        """Allocates a specific cluster IP. Raises `IPAllocationError` if it is in use or outside all ready
         Service CIDRs.
         """
         parsed = ipaddress.ip_address(address)
         if not any(has_address(network, parsed) for network in self._ranges.ready):
-            raise AddressRefused("the provided network does not match the current range")
+            raise IPAllocationError("the provided network does not match the current range")
         if not await self._claim(address, namespace, name, dry_run):
-            raise AddressRefused("provided IP is already allocated")
+            raise IPAllocationError("provided IP is already allocated")
 
-    async def take_any(self, family: str, namespace: str, name: str, dry_run: bool) -> str:
-        """Allocates a free cluster IP, from the flag's Service CIDR first. Raises `AddressRefused` if all are full."""
+    async def allocate_next(self, family: str, namespace: str, name: str, dry_run: bool) -> str:
+        """Allocates a free cluster IP, from the flag's Service CIDR first. Raises `IPAllocationError` if
+        all are full.
+        """
         for network in self._ranges.ready:
             if FAMILIES[network.version] != family:
                 continue
@@ -57,7 +59,7 @@ class ClusterIPs:
                     address, namespace, name, dry_run
                 ):
                     return address
-        raise AddressRefused("range is full")
+        raise IPAllocationError("range is full")
 
     def _candidates(self, network: Network) -> Iterator[str]:
         size = min(network.num_addresses, 1 << 32)
@@ -99,7 +101,7 @@ DEFAULT = "kubernetes"
 _SHORTEST_IPV6 = 64
 
 
-class ServiceRanges:
+class ServiceCIDRs:
     """Tracks the Service CIDRs: those of `--service-cluster-ip-range` first, then the rest by ServiceCIDR name."""
 
     def __init__(self, objects: Objects, configured: Sequence[Network]) -> None:

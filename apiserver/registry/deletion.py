@@ -10,12 +10,12 @@ from apimachinery.resources import ResourceInfo
 
 ORPHAN, FOREGROUND = "orphan", "foregroundDeletion"
 #: The option that deletes what cannot be read: its finalizers are lost with it.
-UNREAD = "ignoreStoreReadErrorWithClusterBreakingPotential"
+UNSAFE_DELETE_OPTION = "ignoreStoreReadErrorWithClusterBreakingPotential"
 _POLICIES = ("Foreground", "Background", "Orphan")
 DEFAULT_GRACE = 30
-_DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
+_CRDS = "customresourcedefinitions.apiextensions.k8s.io"
 #: Upstream deletes these by code of their own, whose conflicts name the resource instead of the kind.
-NAMED_BY_PLURAL = ("namespaces", _DEFINITIONS)
+NAMED_BY_PLURAL = ("namespaces", _CRDS)
 CLEANUP = "customresourcecleanup.apiextensions.k8s.io"
 
 
@@ -45,10 +45,12 @@ def parse_options(body: Obj) -> Options:
     if policy is not None and policy not in _POLICIES:
         found.append(fields.not_supported(place, policy, (*_POLICIES, "nil")))
     others = (
-        ("propagationPolicy", "orphanDependents", "gracePeriodSeconds", "preconditions") if body.get(UNREAD) else ()
+        ("propagationPolicy", "orphanDependents", "gracePeriodSeconds", "preconditions")
+        if body.get(UNSAFE_DELETE_OPTION)
+        else ()
     )
     together = (f"cannot be set together with .{name}" for name in others if body.get(name) is not None)
-    found += [fields.invalid(fields.Path(UNREAD), True, detail) for detail in together]
+    found += [fields.invalid(fields.Path(UNSAFE_DELETE_OPTION), True, detail) for detail in together]
     dry_run = body.get("dryRun") or []
     if set(dry_run) - {"All"}:
         found.append(fields.not_supported(fields.Path("dryRun"), dry_run, ("All",)))
@@ -70,7 +72,7 @@ def decide(info: ResourceInfo, obj: Obj, options: Options, now: float) -> Deleti
     is_namespace = info.group_resource == "namespaces"
     new = copy.copy(obj)
     metadata = new["metadata"] = dict(obj["metadata"])
-    if info.group_resource == _DEFINITIONS and not metadata.get("deletionTimestamp"):
+    if info.group_resource == _CRDS and not metadata.get("deletionTimestamp"):
         _terminate(new, now)
         return DeletionDecision(False, new)
     if is_namespace and metadata.get("deletionTimestamp") and (obj.get("spec") or {}).get("finalizers"):
@@ -103,7 +105,7 @@ def decide(info: ResourceInfo, obj: Obj, options: Options, now: float) -> Deleti
 
 
 def _terminate(definition: Obj, now: float) -> None:
-    """Deleting a CustomResourceDefinition first deletes its instances: see `apiserver.extensions.keeper`."""
+    """Deleting a CustomResourceDefinition first deletes its instances: see `apiserver.extensions.crd_controller`."""
     metadata = definition["metadata"]
     metadata["deletionTimestamp"] = timestamps.format(now)
     finalizers = list(metadata.get("finalizers") or ())
@@ -131,7 +133,7 @@ def _shorten(metadata: Obj, grace: int, now: float) -> None:
     metadata["deletionGracePeriodSeconds"] = grace
 
 
-def told(info: ResourceInfo, obj: Obj, options: Options) -> Obj:
+def admission_options(info: ResourceInfo, obj: Obj, options: Options) -> Obj:
     """Returns the DeleteOptions overrides for admission: a pod's effective grace period, even if the
     client sent none.
     """

@@ -12,7 +12,7 @@ _SAME_OWNERS = (
 )
 
 
-def settle_namespace(metadata: Obj, namespace: str) -> None:
+def ensure_request_namespace(metadata: Obj, namespace: str) -> None:
     """Sets metadata.namespace from the request, or clears it if cluster-scoped. Raises StatusError 400 on
     a mismatch.
     """
@@ -26,7 +26,7 @@ def settle_namespace(metadata: Obj, namespace: str) -> None:
         )
 
 
-def keep_owners_once(obj: Obj, warnings: list[str], admitted: bool = False) -> None:
+def dedupe_owner_references(obj: Obj, warnings: list[str], admitted: bool = False) -> None:
     """Removes duplicate ownerReferences and adds an API warning.
 
     Called when a body is decoded, so that rejected requests get the warning too, and again with `admitted` for the

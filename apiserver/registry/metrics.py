@@ -6,8 +6,8 @@ import logging
 from collections.abc import Callable, Iterator, Sequence
 
 from apiserver.catalog import Catalog
-from apiserver.registry.services import ServiceSide
-from apiserver.storage.feed import Feed
+from apiserver.registry.services import ServiceAllocators
+from apiserver.storage.reflector import Reflector
 from component_base.metrics_text import Family, labelled
 from component_base.rpc import RpcError
 from kinds.networking.service_ranges import Network
@@ -15,17 +15,17 @@ from kinds.resources import require
 from kubeclient.etcd3 import EtcdClient
 
 log = logging.getLogger(__name__)
-ANSWER_SECONDS = 2.0
+TIMEOUT_SECONDS = 2.0
 
 
 def told(
-    loop: asyncio.AbstractEventLoop, store: EtcdClient, feed: Feed, services: ServiceSide
+    loop: asyncio.AbstractEventLoop, store: EtcdClient, feed: Reflector, services: ServiceAllocators
 ) -> Callable[[], Iterator[Family]]:
     """Returns a collector of etcd size and allocator metrics. It runs in another thread and queries etcd on `loop`."""
     ports, addresses = services.ports, feed.cache(require("networking.k8s.io/v1", "ipaddresses"))
 
     async def ask() -> tuple[int, int]:
-        async with asyncio.timeout(ANSWER_SECONDS):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             return (await store.status()).dbSize, await ports.taken()
 
     def families() -> Iterator[Family]:
@@ -65,7 +65,7 @@ def _used_and_free(allocator: str, what: str, rows: Sequence[tuple[str, int, int
 _WATCH = ("verb", "group", "version", "resource", "subresource", "scope", "component")
 
 
-def families(catalog: Catalog, feed: Feed) -> Iterator[Family]:
+def families(catalog: Catalog, feed: Reflector) -> Iterator[Family]:
     objects = Family("apiserver_resource_objects", "gauge", "Stored objects")
     older = Family("apiserver_storage_objects", "gauge", "Stored objects (deprecated)")
     watches = Family("apiserver_longrunning_requests", "gauge", "Requests that have no end of their own")

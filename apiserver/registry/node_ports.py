@@ -9,14 +9,14 @@ from apimachinery import Obj, errors
 from apimachinery.fields import SPEC, invalid
 from apiserver.storage.store import ObjectStore
 from component_base.rng import Rng
-from kinds.core.service.writing import has_node_ports, needs_health_port, needs_node_ports, node_ports
+from kinds.core.service.strategy import has_node_ports, needs_health_port, needs_node_ports, node_ports
 from kubeclient.etcd3 import KeyValue
 
 KEY = "/registry/ranges/servicenodeports"
 _TRIES = 100
 
 
-class PortRefused(Exception):
+class PortAllocationError(Exception):
     """A node port cannot be allocated; the message is upstream's. `position` is its index among the requested ports."""
 
     def __init__(self, text: str, position: int = 0) -> None:
@@ -24,14 +24,16 @@ class PortRefused(Exception):
         self.position = position
 
 
-class NodePorts:
+class NodePortAllocator:
     def __init__(self, store: ObjectStore, ports: range, rng: Rng) -> None:
         self._store = store
         self.ports = ports
         self._rng = rng
 
     async def take(self, wanted: Iterable[int], count: int, dry_run: bool = False) -> list[int]:
-        """Atomically allocates the `wanted` ports and `count` free ones, which it returns. Raises `PortRefused`."""
+        """Atomically allocates the `wanted` ports and `count` free ones, which it returns. Raises
+        `PortAllocationError`.
+        """
         requested, low = list(wanted), self.ports[0]
         if not requested and not count:
             return []
@@ -41,9 +43,9 @@ class NodePorts:
             for position, port in enumerate(requested):
                 if port not in self.ports:
                     valid = f"The range of valid ports is {low}-{self.ports[-1]}"
-                    raise PortRefused(f"provided port is not in the valid range. {valid}", position)
+                    raise PortAllocationError(f"provided port is not in the valid range. {valid}", position)
                 if bits >> (port - low) & 1:
-                    raise PortRefused("provided port is already allocated", position)
+                    raise PortAllocationError("provided port is already allocated", position)
                 bits |= 1 << (port - low)
             chosen = self._choose(bits, count)
             for port in chosen:
@@ -59,7 +61,7 @@ class NodePorts:
         if len(free) < count:
             free += [offset for offset in range(band) if not bits >> offset & 1]
         if len(free) < count:
-            raise PortRefused("range is full")
+            raise PortAllocationError("range is full")
         return [self.ports[0] + free.pop(self._rng.randrange(len(free))) for _ in range(count)]
 
     async def give_back(self, ports: Iterable[int]) -> None:
@@ -115,7 +117,7 @@ class NodePorts:
         return await self._store.replace(KEY, orjson.dumps(value), kv.mod_revision if kv else 0) > 0
 
 
-async def take(ports: NodePorts, new: Obj, old: Obj | None, taken: list[int], dry_run: bool) -> None:
+async def take(ports: NodePortAllocator, new: Obj, old: Obj | None, taken: list[int], dry_run: bool) -> None:
     """Allocates the ports that `old` does not have yet, writes them into `new`, and adds them to `taken`.
 
     Raises StatusError 422 for a port in `spec.ports`, and 500 for one of health checks or if none is free.
@@ -128,7 +130,7 @@ async def take(ports: NodePorts, new: Obj, old: Obj | None, taken: list[int], dr
     wanted = _wanted(spec, old)
     try:
         await ports.take([number for _, number in wanted], 0, dry_run)
-    except PortRefused as refused:
+    except PortAllocationError as refused:
         index, number = wanted[refused.position]
         problem = invalid(SPEC.child("ports").index(index).child("nodePort"), number, str(refused))
         raise errors.invalid("", "Service", new["metadata"].get("name", ""), [problem]) from None
@@ -142,7 +144,7 @@ async def take(ports: NodePorts, new: Obj, old: Obj | None, taken: list[int], dr
             await ports.take(
                 (*taken, requested) if dry_run else (requested,), 0, dry_run
             )  # a dry run has not kept `taken`
-        except PortRefused as refused:
+        except PortAllocationError as refused:
             raise errors.internal(f"failed to allocate requested HealthCheck NodePort {requested}: {refused}") from None
         taken.append(requested)
     may_choose = needs_node_ports(spec)  # ports that the client has chosen are taken in any case
@@ -152,7 +154,7 @@ async def take(ports: NodePorts, new: Obj, old: Obj | None, taken: list[int], dr
         groups.setdefault(index if old is not None else port.get("port") or 0, []).append(port)
     try:
         chosen = await ports.take((), len(groups) + (1 if checks and not requested else 0), dry_run)
-    except PortRefused as refused:
+    except PortAllocationError as refused:
         raise errors.internal(f"failed to allocate a nodePort: {refused}") from None
     taken += chosen
     for group in groups.values():

@@ -1,4 +1,4 @@
-"""Implements `apiserver.ports.Objects` with the caches and the writer."""
+"""Implements `apiserver.interfaces.Objects` with the caches and the writer."""
 
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any
@@ -7,23 +7,23 @@ import orjson
 
 from apimachinery import Obj, timestamps
 from apimachinery.errors import tolerate
-from apimachinery.patch import managed
+from apimachinery.patch import managed_fields
 from apimachinery.resources import ResourceInfo
-from apiserver.ports import Objects
+from apiserver.interfaces import Objects
 from apiserver.registry import deletion, versions
-from apiserver.registry.writer import Write, Writer
-from apiserver.storage.cache import DELETED, Change
-from apiserver.storage.feed import Feed
-from apiserver.storage.store import refusals
+from apiserver.registry.writer import WriteContext, Writer
+from apiserver.storage.reflector import Reflector
+from apiserver.storage.store import translate_etcd_errors
+from apiserver.storage.watch_cache import DELETED, Change
 from component_base.clock import Clock
-from component_base.troubles import Troubles
+from component_base.error_isolation import ErrorIsolator
 
 #: The field manager of everything that the apiserver writes on its own behalf.
 MANAGER = "kube-apiserver"
 
 
 class StoredObjects(Objects):
-    def __init__(self, feed: Feed, writer: Writer, clock: Clock) -> None:
+    def __init__(self, feed: Reflector, writer: Writer, clock: Clock) -> None:
         self._feed = feed
         self._writer = writer
         self._clock = clock
@@ -53,22 +53,22 @@ class StoredObjects(Objects):
                 yield entry.peek()
 
     async def get_latest(self, info: ResourceInfo, namespace: str, name: str) -> Obj | None:
-        with refusals():
+        with translate_etcd_errors():
             entry = await self._writer.latest(info, namespace, name)
         return versions.from_stored(info, entry.copy()) if entry is not None else None
 
-    def _write(self, info: ResourceInfo) -> Write:
+    def _write(self, info: ResourceInfo) -> WriteContext:
         now = timestamps.format(self._clock.now())
 
         def note(info: ResourceInfo, new: Obj, old: Obj | None, subresource: str) -> None:
-            managed.update(info, old, new, MANAGER, now, subresource)
+            managed_fields.update(info, old, new, MANAGER, now, subresource)
 
-        return Write(admit=False, manage=note)
+        return WriteContext(admit=False, manage=note)
 
     async def create(self, info: ResourceInfo, obj: Obj) -> Obj:
         copy: Obj = orjson.loads(orjson.dumps(obj))
         copy["kind"], copy["apiVersion"] = info.kind, info.api_version
-        with refusals():
+        with translate_etcd_errors():
             entry = await self._writer.create(info, copy, self._write(info))
         return entry.copy()
 
@@ -89,13 +89,13 @@ class StoredObjects(Objects):
         async def run(current: Obj) -> Obj | None:
             return change(current)
 
-        with refusals():
+        with translate_etcd_errors():
             written = await self._writer.update(info, namespace, name, run, *how)
         return written.entry.copy()
 
     async def delete(self, info: ResourceInfo, namespace: str, name: str) -> None:
-        with tolerate(404), refusals():
-            await self._writer.delete(info, namespace, name, deletion.Options(grace=0), Write(admit=False))
+        with tolerate(404), translate_etcd_errors():
+            await self._writer.delete(info, namespace, name, deletion.Options(grace=0), WriteContext(admit=False))
 
     def on_change(self, info: ResourceInfo, callback: Callable[[Obj | None, Obj | None], None]) -> None:
         """Calls `callback(old, new)` for every existing object and every later change.
@@ -103,7 +103,7 @@ class StoredObjects(Objects):
         The decoded objects are not cached, since there may be thousands. An object on which `callback` fails, as may
         happen with one stored by an older release, is skipped.
         """
-        cache, troubles = self._feed.cache(info), Troubles(f"follow {info.group_resource}")
+        cache, troubles = self._feed.cache(info), ErrorIsolator(f"follow {info.group_resource}")
         for entry in list(cache.entries.values()):
             with troubles.of(entry.key):
                 callback(None, entry.peek())
@@ -118,9 +118,9 @@ class StoredObjects(Objects):
     async def synced(self, info: ResourceInfo) -> None:
         cache = self._feed.cache(info)
         await self._feed.ready.wait()
-        with refusals():
+        with translate_etcd_errors():
             await self._feed.fresh(cache)
 
     async def prepared(self, info: ResourceInfo) -> None:
-        with refusals():
+        with translate_etcd_errors():
             await self._feed.prepared(info)

@@ -7,37 +7,37 @@ from dataclasses import dataclass, field
 
 from apimachinery import Obj, errors, names
 from apimachinery.fields import SPEC, FieldError, invalid
-from apiserver.ports import Objects
+from apiserver.interfaces import Objects
 from apiserver.registry import node_ports
-from apiserver.registry.cluster_ips import FAMILIES, AddressRefused, ClusterIPs
-from apiserver.registry.node_ports import NodePorts
-from apiserver.registry.writer import Settle, Side
+from apiserver.registry.cluster_ips import FAMILIES, ClusterIPAllocator, IPAllocationError
+from apiserver.registry.node_ports import NodePortAllocator
+from apiserver.registry.writer import FinishHook, WriteHook
 from apiserver.storage.store import ObjectStore
 from component_base.rng import Rng
 from component_base.rpc import RpcError
+from kinds.core.service.strategy import has_node_ports
 from kinds.core.service.validation import cluster_ips
-from kinds.core.service.writing import has_node_ports
 from kinds.networking.service_ranges import Network
 
 
 @dataclass(slots=True)
-class _Taken:
+class _Allocations:
     addresses: list[str] = field(default_factory=list)
     ports: list[int] = field(default_factory=list)
 
 
-class ServiceSide(Side):
+class ServiceAllocators(WriteHook):
     def __init__(
         self, objects: Objects, store: ObjectStore, networks: Sequence[Network], ports: range, rng: Rng
     ) -> None:
         self._families = [FAMILIES[network.version] for network in networks]
-        self.addresses = ClusterIPs(objects, networks, rng)
-        self.ports = NodePorts(store, ports, rng)
+        self.addresses = ClusterIPAllocator(objects, networks, rng)
+        self.ports = NodePortAllocator(store, ports, rng)
 
-    async def prepare(self, new: Obj | None, old: Obj | None, dry_run: bool) -> Settle:
-        taken, before, after = _Taken(), old or {}, new or {}
+    async def prepare(self, new: Obj | None, old: Obj | None, dry_run: bool) -> FinishHook:
+        taken, before, after = _Allocations(), old or {}, new or {}
         if new is not None:
-            wrong = settle(new["spec"], before.get("spec"), self._families)
+            wrong = init_ip_families(new["spec"], before.get("spec"), self._families)
             if wrong:  # upstream reports errors of these fields alone, before it checks others
                 raise errors.invalid("", "Service", new["metadata"].get("name") or "", wrong)
             # A Service without a name is rejected later, together with all other errors, so nothing is allocated for
@@ -51,7 +51,7 @@ class ServiceSide(Side):
                     await self._release(taken)
                 raise
         kept, kept_ports = addresses_of(after), ports_of(after)
-        freed = _Taken([one for one in addresses_of(before) if one not in kept])
+        freed = _Allocations([one for one in addresses_of(before) if one not in kept])
         freed.ports = [one for one in ports_of(before) if one not in kept_ports]
 
         async def finish(is_stored: bool) -> None:
@@ -60,7 +60,7 @@ class ServiceSide(Side):
 
         return finish
 
-    async def _release(self, what: _Taken) -> None:
+    async def _release(self, what: _Allocations) -> None:
         """A failure here changes nothing of the Service's write, and `repair` frees later what is left."""
         for address in what.addresses:
             with suppress(errors.StatusError):
@@ -70,7 +70,7 @@ class ServiceSide(Side):
 
     # -- Addresses
 
-    async def _take_addresses(self, service: Obj, old: Obj | None, taken: _Taken, dry_run: bool) -> None:
+    async def _take_addresses(self, service: Obj, old: Obj | None, taken: _Allocations, dry_run: bool) -> None:
         spec, metadata = service["spec"], service["metadata"]
         namespace, name = metadata["namespace"], metadata.get("name") or ""
         wanted: list[str] = list(spec.get("clusterIPs") or ())
@@ -83,8 +83,8 @@ class ServiceSide(Side):
                 if address:
                     await self.addresses.take(address, namespace, name, dry_run)
                 else:
-                    address = await self.addresses.take_any(spec["ipFamilies"][position], namespace, name, dry_run)
-            except AddressRefused as refused:
+                    address = await self.addresses.allocate_next(spec["ipFamilies"][position], namespace, name, dry_run)
+            except IPAllocationError as refused:
                 if not address:
                     raise errors.internal(f'failed to allocate a serviceIP for Service "{name}": {refused}') from None
                 problem = invalid(SPEC.child("clusterIPs"), wanted, f"failed to allocate IP {address}: {refused}")
@@ -126,7 +126,7 @@ _POLICY = SPEC.child("ipFamilyPolicy")
 _WITH_ADDRESSES = ("ClusterIP", "NodePort", "LoadBalancer")
 
 
-def settle(spec: Obj, before: Obj | None, served: Sequence[str]) -> list[FieldError]:
+def init_ip_families(spec: Obj, before: Obj | None, served: Sequence[str]) -> list[FieldError]:
     """Defaults `ipFamilyPolicy` and `ipFamilies` in place. Returned errors are reported without further validation.
 
     `before` is the stored spec, if any. `served` are the cluster's IP families, the primary first.

@@ -16,10 +16,10 @@ import orjson
 from apimachinery import Obj
 from apimachinery.resources import Convert, CustomKind, ResourceInfo
 from apimachinery.schema.nodes import DecodeError
-from apiserver.aside import aside
 from apiserver.encryption.store import UNREADABLE
 from apiserver.storage import encoding
-from apiserver.storage.cache import LOST, CacheEntry
+from apiserver.storage.watch_cache import REMOVED_VERSION_ERROR, CacheEntry
+from apiserver.thread_offload import offload
 
 T = TypeVar("T")
 
@@ -74,12 +74,12 @@ async def encoded(info: ResourceInfo, obj: Obj) -> tuple[bytes, bytes]:
     return value, value
 
 
-def decided(info: ResourceInfo, decide: Callable[[ResourceInfo], T], size: int = 0) -> Awaitable[T]:
+def run_with_conversion(info: ResourceInfo, decide: Callable[[ResourceInfo], T], size: int = 0) -> Awaitable[T]:
     """Runs the synchronous `decide(info)` such that `info.convert` can call conversion webhooks. For `size`, see
-    `aside`.
+    `offload`.
     """
     if info.custom is None or info.custom.convert is None:
-        return aside(partial(decide, info), size)
+        return offload(partial(decide, info), size)
     loop = asyncio.get_running_loop()
 
     def waited(convert: Convert, obj: Obj) -> Obj:
@@ -93,20 +93,20 @@ def decided(info: ResourceInfo, decide: Callable[[ResourceInfo], T], size: int =
     return loop.run_in_executor(_threads(info.etcd_prefix), decide, able)
 
 
-def lost(kind: CustomKind, obj: Obj) -> bytes:
+def removed_version_marker(kind: CustomKind, obj: Obj) -> bytes:
     """Returns the unreadable marker for a custom resource stored in a version removed from its CRD, otherwise b"".
 
     As in upstream, requests for it fail, so that a forgotten storage migration is noticed.
     """
     version = obj.get("apiVersion") or ""
     known = version.rpartition("/")[2] in kind.versions
-    return b"" if known else UNREADABLE + f"{LOST}{version}".encode()
+    return b"" if known else UNREADABLE + f"{REMOVED_VERSION_ERROR}{version}".encode()
 
 
 def prepare(kind: CustomKind, value: bytes) -> bytes:
     """Returns a stored custom resource, defaulted and pruned by the current schema of its version."""
     was = orjson.loads(value)
-    if gone := lost(kind, was):
+    if gone := removed_version_marker(kind, was):
         return gone
     try:
         obj = kind.read(was)

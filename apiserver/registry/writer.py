@@ -14,28 +14,33 @@ from msgspec import Struct
 from apimachinery import Obj, errors, timestamps
 from apimachinery.errors import StatusError
 from apimachinery.fields import FieldError
-from apimachinery.integers import BEYOND, natural
-from apimachinery.patch.managed import bare, is_sound, keep_times
+from apimachinery.integers import UINT64_LIMIT, parse_unsigned
+from apimachinery.patch.managed_fields import is_well_formed, keep_times, without_managed_fields
 from apimachinery.resources import ResourceInfo
-from apiserver.aside import ASIDE_BYTES, aside
-from apiserver.ports import LOOPBACK, Admission, AdmissionRequest, Operation, User
+from apiserver.interfaces import LOOPBACK, Admission, AdmissionRequest, Operation, User
 from apiserver.registry import deletion, versions
-from apiserver.registry.metadata import check_preconditions, keep_owners_once, sent_revision, settle_namespace
+from apiserver.registry.metadata import (
+    check_preconditions,
+    dedupe_owner_references,
+    ensure_request_namespace,
+    sent_revision,
+)
 from apiserver.storage import encoding
-from apiserver.storage.cache import CacheEntry, ResourceCache
-from apiserver.storage.feed import Feed
+from apiserver.storage.reflector import Reflector
 from apiserver.storage.store import ObjectStore, store_error
+from apiserver.storage.watch_cache import CacheEntry, ResourceCache
+from apiserver.thread_offload import OFFLOAD_BYTES, offload
 from component_base.clock import Clock
 from component_base.rng import Rng, suffix, uuid4
 from component_base.rpc import RpcError
-from kinds import validation, writing
+from kinds import validation, write_strategy
 from kinds.parts.fields import take
 from kubeclient.etcd3 import KeyValue
 from serving.cohorts import AT_ONCE, Turn
 
 Change = Callable[[Obj], Awaitable[Obj | None]]
 #: Called after a write with whether it succeeded.
-Settle = Callable[[bool], Awaitable[None]]
+FinishHook = Callable[[bool], Awaitable[None]]
 #: Raises StatusError 403 if the user, who updates an absent object, may not create it.
 MayCreate = Callable[[], Awaitable[None]]
 _MAX_GENERATED_BASE = 63 - 5
@@ -48,10 +53,10 @@ _UNSOUND = (
 #: The server sets these; when admission sees a new object, they are still absent.
 SYSTEM_FIELDS = frozenset(("uid", "creationTimestamp", "selfLink", "deletionTimestamp", "deletionGracePeriodSeconds"))
 #: Objects with selectors of devices are checked on the other thread from this size on: compiling 10 KB takes 50 ms.
-_SELECTORS_ASIDE_BYTES = 16 * 1024
+_SELECTORS_OFFLOAD_BYTES = 16 * 1024
 
 
-class SeenAs(Struct, frozen=True):
+class SubresourceView(Struct, frozen=True):
     """How admission sees a write through a subresource with a body of its own, such as scale."""
 
     subresource: str
@@ -62,7 +67,7 @@ class SeenAs(Struct, frozen=True):
     back: Callable[[Obj, Obj], None]
 
 
-class Write(Struct, eq=False):
+class WriteContext(Struct, eq=False):
     """The user and options of a write, shared by all steps of one request."""
 
     user: User = LOOPBACK
@@ -80,7 +85,7 @@ class Write(Struct, eq=False):
     patched: bool = False
     #: The change only reads the old object and takes no part of it, so it needs no copy.
     replaces: bool = False
-    seen_as: SeenAs | None = None
+    seen_as: SubresourceView | None = None
     #: The verb that was authorised.
     verb: str = ""
     #: Bytes of the request's body; the slow steps for a big object run on another thread.
@@ -91,38 +96,38 @@ class Write(Struct, eq=False):
     turn: Turn = AT_ONCE
 
 
-class Written(Struct, frozen=True, eq=False):
+class WriteResult(Struct, frozen=True, eq=False):
     entry: CacheEntry
     created: bool = False
     removed: bool = False
 
 
-Attempt = Callable[[CacheEntry | None], Awaitable[Written | None]]
+Attempt = Callable[[CacheEntry | None], Awaitable[WriteResult | None]]
 
 
-class Side:
+class WriteHook:
     """Additional work when objects of a kind are written, such as allocating a Service's addresses."""
 
-    async def prepare(self, new: Obj | None, old: Obj | None, dry_run: bool) -> Settle | None:
+    async def prepare(self, new: Obj | None, old: Obj | None, dry_run: bool) -> FinishHook | None:
         """Runs before validation and may change `new`. Can return a callback that is told whether the
         write succeeded.
         """
 
 
 class Writer:
-    def __init__(self, feed: Feed, store: ObjectStore, clock: Clock, rng: Rng, event_ttl: int = 3600) -> None:
+    def __init__(self, feed: Reflector, store: ObjectStore, clock: Clock, rng: Rng, event_ttl: int = 3600) -> None:
         self._feed = feed
         self._store = store
         self.admission = Admission()
         self._clock = clock
         self._rng = rng
         self._event_ttl = event_ttl
-        self.sides: dict[str, Side] = {}
+        self.sides: dict[str, WriteHook] = {}
 
     # -- Create
 
     async def create(
-        self, info: ResourceInfo, obj: Obj, write: Write, may_create: MayCreate | None = None
+        self, info: ResourceInfo, obj: Obj, write: WriteContext, may_create: MayCreate | None = None
     ) -> CacheEntry:
         """Defaults, admits, validates and stores a new object. `obj` has its final namespace and is changed in place.
 
@@ -134,7 +139,7 @@ class Writer:
             raise errors.forbidden(info.plural, info.group, metadata.get("name") or "", _TERMINATING)
         for field in SYSTEM_FIELDS.intersection(metadata):
             del metadata[field]
-        obj = await versions.decided(info, partial(_complete, obj, None, "", write), write.size)
+        obj = await versions.run_with_conversion(info, partial(_complete, obj, None, "", write), write.size)
         requested_info, info, managers = info, info.stable or info, obj["metadata"].get("managedFields")
 
         # Admission may change the object.
@@ -142,7 +147,7 @@ class Writer:
         request = admission_request(Operation.CREATE, requested_info, "", obj, None, write)
         if write.admit:
             await self.admission.mutate(request)
-        keep_owners_once(obj, write.warnings, admitted=True)
+        dedupe_owner_references(obj, write.warnings, admitted=True)
         _complete_changed(info, obj, request, managers, write)
 
         # The server adds what only it decides: name, uid, first status, addresses.
@@ -151,15 +156,15 @@ class Writer:
         namespace = metadata.get("namespace") or ""
         if not metadata.get("name") and (prefix := metadata.get("generateName")):
             metadata["name"] = prefix if info.strategy.named_by_prefix else self._free_name(cache, namespace, prefix)
-        write.warnings += writing.prepare_create(info, obj, now)
+        write.warnings += write_strategy.prepare_create(info, obj, now)
         if info.strategy.names_requester:
             obj["spec"] |= write.user.info()
         name, side, done = metadata.get("name") or "", self.sides.get(info.group_resource), False
         settle = await side.prepare(obj, None, write.dry_run) if side else None
         try:
             # From here on the object is only validated, not changed.
-            await _judge(info, name, partial(validation.validate_create, info, obj), write, write.size)
-            write.warnings += writing.advice(info, obj, None)
+            await _validate(info, name, partial(validation.validate_create, info, obj), write, write.size)
+            write.warnings += write_strategy.api_warnings(info, obj, None)
             if may_create is not None:
                 await may_create()
             if write.admit:
@@ -167,7 +172,11 @@ class Writer:
                 await self.admission.validate(request)
 
             obj = _finished(info, obj, request, is_new=True)
-            if not write.dry_run and natural(metadata.get("resourceVersion") or "") not in (None, 0, BEYOND):
+            if not write.dry_run and parse_unsigned(metadata.get("resourceVersion") or "") not in (
+                None,
+                0,
+                UINT64_LIMIT,
+            ):
                 # This error comes after the check of the right to create, so that users without it get 403.
                 raise errors.bad_request("resourceVersion should not be set on objects to be created")
             value, own = await versions.encoded(info, obj)
@@ -208,10 +217,10 @@ class Writer:
         namespace: str,
         name: str,
         change: Change,
-        write: Write,
+        write: WriteContext,
         subresource: str = "",
         may_create: MayCreate | None = None,
-    ) -> Written:
+    ) -> WriteResult:
         """Updates an object. `change` gets it in `info`'s version and returns the new object, or None for no change.
 
         `change` may run several times: first with the cached object, then with etcd's if the cache was stale. With
@@ -219,7 +228,7 @@ class Writer:
         only the update was authorized.
         """
 
-        async def attempt(entry: CacheEntry | None) -> Written | None:
+        async def attempt(entry: CacheEntry | None) -> WriteResult | None:
             if entry is not None:
                 return await self._try_update(info, entry, change, write, subresource)
             if may_create is None:
@@ -231,7 +240,7 @@ class Writer:
             if not write.dry_run:  # it is of another cluster, or of an earlier object
                 obj["metadata"].pop("resourceVersion", None)
             try:
-                return Written(await self.create(info, obj, write, may_create), created=True)
+                return WriteResult(await self.create(info, obj, write, may_create), created=True)
             except StatusError as error:
                 if error.reason != "AlreadyExists" or await self.latest(info, namespace, name) is None:
                     raise
@@ -239,7 +248,9 @@ class Writer:
 
         return await self._swap(info, namespace, name, attempt, write)
 
-    async def _swap(self, info: ResourceInfo, namespace: str, name: str, attempt: Attempt, write: Write) -> Written:
+    async def _swap(
+        self, info: ResourceInfo, namespace: str, name: str, attempt: Attempt, write: WriteContext
+    ) -> WriteResult:
         """Writes based on the cached object; if that was stale, tries again with etcdd one.
 
         `attempt` gets None for an absent object, and returns None if another write was faster. A rejection that is
@@ -280,8 +291,8 @@ class Writer:
         return (await self._feed.cache(info).read_from([kv]))[0] if kv is not None else None
 
     async def _try_update(
-        self, info: ResourceInfo, entry: CacheEntry, change: Change, write: Write, subresource: str
-    ) -> Written | None:
+        self, info: ResourceInfo, entry: CacheEntry, change: Change, write: WriteContext, subresource: str
+    ) -> WriteResult | None:
         """Returns None if another write was faster. Raises the rejections of admission and validation."""
         old = versions.from_stored(info, entry.copy())
         new = await change(old if write.replaces else versions.from_stored(info, entry.copy()))
@@ -293,7 +304,7 @@ class Writer:
                 write.manage(info, new, old, subresource)
             return await self._replace(info, entry, new, write)
         size = max(write.size, len(entry.kept))
-        new = await versions.decided(info, partial(_complete, new, old, subresource, write), size)
+        new = await versions.run_with_conversion(info, partial(_complete, new, old, subresource, write), size)
         await write.turn
         requested_info, info = info, info.stable or info
         old = info.convert(old, info.api_version)
@@ -307,9 +318,9 @@ class Writer:
             if seen_as is not None:
                 seen_as.back(request.obj or {}, new)
             _complete_changed(info, new, request, managers, write)
-        keep_owners_once(new, write.warnings, admitted=True)
-        writing.prepare_subresource_update(info, subresource, new, old, self._clock.now())
-        keep_times(writing.as_stored(info, new), old)
+        dedupe_owner_references(new, write.warnings, admitted=True)
+        write_strategy.prepare_subresource_update(info, subresource, new, old, self._clock.now())
+        keep_times(write_strategy.as_stored(info, new), old)
         side, done = None if subresource else self.sides.get(info.group_resource), False
         settle = await side.prepare(new, old, write.dry_run) if side else None
         try:
@@ -317,15 +328,15 @@ class Writer:
                 validate = partial(validation.validate_subresource_update, info, subresource, new, old)
             else:
                 validate = partial(validation.validate_update, info, new, old)
-            await _judge(info, entry.name, validate, write, size)
+            await _validate(info, entry.name, validate, write, size)
             if not subresource:
-                write.warnings += writing.advice(info, new, old)
+                write.warnings += write_strategy.api_warnings(info, new, old)
             if write.admit:
                 await self.admission.validate(request)
             new = _finished(info, new, request)
             if requested_info.strategy.conversions and requested_info.api_version != info.storage_api_version:
                 is_apply = write.patched and write.manage is None
-                if subresource == "status" or (is_apply and bare(new) == bare(old)):
+                if subresource == "status" or (is_apply and without_managed_fields(new) == without_managed_fields(old)):
                     # The way through another version must not change the spec, such as an autoscaler's metrics. Custom
                     # resources have no `conversions` here: as upstream, they lose what that version lacks.
                     new = info.convert(new, info.storage_api_version)
@@ -337,16 +348,18 @@ class Writer:
             if settle is not None:
                 await settle(done)
 
-    async def _replace(self, info: ResourceInfo, entry: CacheEntry, new: Obj, write: Write) -> Written | None:
+    async def _replace(
+        self, info: ResourceInfo, entry: CacheEntry, new: Obj, write: WriteContext
+    ) -> WriteResult | None:
         cache = self._feed.cache(info)
         value, own = await versions.encoded(info, new)
         if deletion.finished(info, new):
             return await self._remove(info, entry, cache.made(entry.key, own, entry.revision), write)
         if write.dry_run:
-            return Written(cache.made(entry.key, own, entry.revision))
+            return WriteResult(cache.made(entry.key, own, entry.revision))
         new_data = encoding.with_revision(own, entry.revision)
         place, ttl, is_stale = cache.prefix + entry.key, self._ttl(info), entry.stale
-        is_same = await aside(partial(encoding.equal, new_data, entry.data), len(new_data))
+        is_same = await offload(partial(encoding.equal, new_data, entry.data), len(new_data))
         if is_same and info.custom is not None and info.custom.convert is not None:
             # An entry that a webhook has converted does not tell in which version etcd has the object.
             is_stale = (kv := await self._store.latest(place)) is None or not encoding.equal(kv.value, value)
@@ -354,16 +367,18 @@ class Writer:
             return await self._unchanged(info, entry)
         send = partial(self._store.replace, place, expected=entry.revision, ttl=ttl, lease=entry.lease)
         at, own = await _stored(info, new, write, (value, own), send)
-        return Written(cache.written(entry.key, own, at, entry.lease)) if at else None
+        return WriteResult(cache.written(entry.key, own, at, entry.lease)) if at else None
 
-    async def _unchanged(self, info: ResourceInfo, entry: CacheEntry) -> Written | None:
+    async def _unchanged(self, info: ResourceInfo, entry: CacheEntry) -> WriteResult | None:
         """Returns the result of a no-op write, or None if it was based on a stale object."""
         cache = self._feed.cache(info)
         is_fresh = await self._is_fresh(cache)
         current = cache.entries.get(entry.key) if is_fresh else await self.latest(info, entry.namespace, entry.name)
-        return Written(entry) if current is not None and current.revision == entry.revision else None
+        return WriteResult(entry) if current is not None and current.revision == entry.revision else None
 
-    async def _remove(self, info: ResourceInfo, entry: CacheEntry, final: CacheEntry, write: Write) -> Written | None:
+    async def _remove(
+        self, info: ResourceInfo, entry: CacheEntry, final: CacheEntry, write: WriteContext
+    ) -> WriteResult | None:
         if not write.dry_run:
             if not (at := await self._store.remove(f"{info.etcd_prefix}/{entry.key}", entry.revision)):
                 return None
@@ -373,21 +388,21 @@ class Writer:
             side = self.sides.get(info.group_resource)
             if side and (settle := await side.prepare(None, entry.copy(), False)):
                 await settle(True)
-        return Written(final, removed=True)
+        return WriteResult(final, removed=True)
 
     # -- Delete
 
     async def delete(
-        self, info: ResourceInfo, namespace: str, name: str, options: deletion.Options, write: Write
-    ) -> Written:
-        async def attempt(entry: CacheEntry | None) -> Written | None:
+        self, info: ResourceInfo, namespace: str, name: str, options: deletion.Options, write: WriteContext
+    ) -> WriteResult:
+        async def attempt(entry: CacheEntry | None) -> WriteResult | None:
             if entry is None:
                 raise errors.not_found(info.plural, info.group, name)
             return await self._try_delete(info, entry, options, write)
 
         return await self._swap(info, namespace, name, attempt, write)
 
-    async def delete_unread(self, info: ResourceInfo, namespace: str, name: str, write: Write) -> None:
+    async def delete_corrupt(self, info: ResourceInfo, namespace: str, name: str, write: WriteContext) -> None:
         """Deletes a corrupt object without admission. Raises StatusError 404, or 409 if the object is readable."""
         key = info.key(namespace, name)
         found = await self._store.raw(key)
@@ -401,8 +416,8 @@ class Writer:
             raise errors.modified(info.plural, info.group, name)
 
     async def _try_delete(
-        self, info: ResourceInfo, entry: CacheEntry, options: deletion.Options, write: Write
-    ) -> Written | None:
+        self, info: ResourceInfo, entry: CacheEntry, options: deletion.Options, write: WriteContext
+    ) -> WriteResult | None:
         old = entry.shared()
         by_kind = info.group_resource not in deletion.NAMED_BY_PLURAL
         check_preconditions(info, old["metadata"], options.uid, options.resource_version, by_kind)
@@ -410,7 +425,7 @@ class Writer:
             judged = versions.from_stored(info.stable or info, old)
             request = admission_request(Operation.DELETE, info, "", None, judged, write)
             if write.verb == "delete":
-                request.options = {**write.options, **deletion.told(info, old, options)}
+                request.options = {**write.options, **deletion.admission_options(info, old, options)}
             await self.admission.mutate(request)
             await self.admission.validate(request)
         decision = deletion.decide(info, old, options, self._clock.now())
@@ -421,7 +436,7 @@ class Writer:
         cache = self._feed.cache(info)
         final = CacheEntry(entry.key, encoding.with_revision(own, entry.revision), entry.revision, entry.summary)
         if write.dry_run:
-            return Written(final, removed=decision.remove)
+            return WriteResult(final, removed=decision.remove)
         if decision.remove and old["metadata"].get("deletionTimestamp") and deletion.has_ended(old):
             return await self._remove(info, entry, final, write)
         # Set deletionTimestamp even on a pod that is removed immediately: watchers use it to tell a deletion from a
@@ -436,15 +451,15 @@ class Writer:
             return None
         marked = cache.written(entry.key, own, at, entry.lease)
         if not decision.remove:
-            return Written(marked)
+            return WriteResult(marked)
         if (removed := await self._remove(info, marked, marked, write)) is not None:
             return removed
         # Somebody has written it in between, and thereby removed it, unless he has added a finalizer.
-        return Written(marked, removed=await self._store.raw(f"{info.etcd_prefix}/{entry.key}") is None)
+        return WriteResult(marked, removed=await self._store.raw(f"{info.etcd_prefix}/{entry.key}") is None)
 
 
 async def _stored(
-    info: ResourceInfo, obj: Obj, write: Write, encoded: tuple[bytes, bytes], send: Callable[..., Awaitable[int]]
+    info: ResourceInfo, obj: Obj, write: WriteContext, encoded: tuple[bytes, bytes], send: Callable[..., Awaitable[int]]
 ) -> tuple[int, bytes]:
     """Writes an object, and returns its revision (0 on a conflict) and its bytes for the cache.
 
@@ -468,19 +483,21 @@ def _is_being_deleted(present: KeyValue | None) -> bool:
     return False
 
 
-async def _judge(
-    info: ResourceInfo, name: str, validate: Callable[[], Sequence[FieldError]], write: Write, size: int
+async def _validate(
+    info: ResourceInfo, name: str, validate: Callable[[], Sequence[FieldError]], write: WriteContext, size: int
 ) -> None:
     """Raises StatusError 422."""
     await write.turn
-    if found := await aside(validate, size, _SELECTORS_ASIDE_BYTES if info.strategy.is_slow_to_judge else ASIDE_BYTES):
+    if found := await offload(
+        validate, size, _SELECTORS_OFFLOAD_BYTES if info.strategy.is_slow_to_judge else OFFLOAD_BYTES
+    ):
         write.warnings += [str(one) for one in found if one.tolerated]
         if found := [one for one in found if not one.tolerated]:
             group = info.strategy.group_in_errors
             raise errors.invalid(info.group if group is None else group, info.kind, name, found)
 
 
-def _keep_identity(info: ResourceInfo, new: Obj, old: Obj, write: Write) -> None:
+def _keep_identity(info: ResourceInfo, new: Obj, old: Obj, write: WriteContext) -> None:
     """Fills in what the server knows of the object. Raises StatusError 409 if the client means another one."""
     metadata, before = new["metadata"], old["metadata"]
     if not write.patched:
@@ -496,20 +513,20 @@ def _keep_identity(info: ResourceInfo, new: Obj, old: Obj, write: Write) -> None
             metadata.pop(name, None)
 
 
-def _complete(new: Obj, old: Obj | None, subresource: str, write: Write, info: ResourceInfo) -> Obj:
+def _complete(new: Obj, old: Obj | None, subresource: str, write: WriteContext, info: ResourceInfo) -> Obj:
     """Returns an object of an alpha or beta version as the stable one, whose admission and rules hold for it."""
-    writing.apply_defaults(info, new)
+    write_strategy.apply_defaults(info, new)
     if write.manage is not None:
-        write.manage(info, writing.as_stored(info, new), old, subresource)
+        write.manage(info, write_strategy.as_stored(info, new), old, subresource)
     if info.stable is None:
         return new
     new = info.convert(new, info.stable.api_version)
-    writing.apply_defaults(info.stable, new)
+    write_strategy.apply_defaults(info.stable, new)
     return new
 
 
 def _complete_changed(
-    info: ResourceInfo, obj: Obj, request: AdmissionRequest, managers: list[Obj] | None, write: Write
+    info: ResourceInfo, obj: Obj, request: AdmissionRequest, managers: list[Obj] | None, write: WriteContext
 ) -> None:
     """After webhooks or policies have changed the object; our own plugins write complete ones.
 
@@ -518,11 +535,11 @@ def _complete_changed(
     """
     if not request.changed:
         return
-    settle_namespace(obj["metadata"], request.namespace)
+    ensure_request_namespace(obj["metadata"], request.namespace)
     if request.old is not None and write.seen_as is None:
         _keep_identity(info, obj, request.old, write)
-    writing.apply_defaults(info, obj)
-    if (left := obj["metadata"].get("managedFields")) != managers and not is_sound(left):
+    write_strategy.apply_defaults(info, obj)
+    if (left := obj["metadata"].get("managedFields")) != managers and not is_well_formed(left):
         obj["metadata"]["managedFields"] = managers
         write.warnings.append(_UNSOUND)
 
@@ -531,12 +548,12 @@ def _finished(info: ResourceInfo, obj: Obj, request: AdmissionRequest, is_new: b
     """Finalizes a validated object for storage, pruning fields that webhooks added to a custom resource against its
     schema.
     """
-    writing.finish(info, obj, is_new)
+    write_strategy.finish(info, obj, is_new)
     return info.custom.prune(obj) if request.changed and info.custom is not None else obj
 
 
 def admission_request(
-    operation: Operation, info: ResourceInfo, subresource: str, obj: Obj | None, old: Obj | None, write: Write
+    operation: Operation, info: ResourceInfo, subresource: str, obj: Obj | None, old: Obj | None, write: WriteContext
 ) -> AdmissionRequest:
     """Builds the AdmissionRequest for a write to the requested `info`; `obj` and `old` are in its stable version, if
     any.

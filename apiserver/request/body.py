@@ -6,24 +6,24 @@ from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
 from apimachinery import errors
-from apiserver.aside import ASIDE_BYTES, aside
-from apiserver.request.exchange import Exchange
-from apiserver.request.head import JSON, PROTOBUF, YAML
+from apiserver.request.exchange import HttpExchange
+from apiserver.request.request_info import JSON, PROTOBUF, YAML
+from apiserver.thread_offload import OFFLOAD_BYTES, offload
 
 #: Upstream's limit for an object; etcd accepts no more either.
 MAX_BODY_BYTES = 3 * 1024 * 1024
 #: From this size on YAML is parsed on another thread: parsing it takes a hundred times as long as JSON.
-YAML_ASIDE_BYTES = 32 * 1024
+YAML_OFFLOAD_BYTES = 32 * 1024
 T = TypeVar("T")
 
 
-def is_too_long(exchange: Exchange, limit: int = MAX_BODY_BYTES) -> bool:
+def is_too_long(exchange: HttpExchange, limit: int = MAX_BODY_BYTES) -> bool:
     """Returns whether the request's Content-Length exceeds `limit` bytes."""
     declared = dict(exchange.scope["headers"]).get(b"content-length", b"")
     return declared.isdigit() and int(declared) > limit
 
 
-async def read(exchange: Exchange, limit: int = MAX_BODY_BYTES) -> bytes:
+async def read(exchange: HttpExchange, limit: int = MAX_BODY_BYTES) -> bytes:
     """Reads the request body, decompressing gzip. Raises StatusError 413 as soon as it exceeds `limit` bytes."""
     if (exchange.sink is None or exchange.sink.more_body) and is_too_long(exchange, limit):
         raise errors.too_large(limit)
@@ -57,11 +57,11 @@ def _expand(data: bytes, limit: int) -> bytes:
     return expanded
 
 
-def media_type(exchange: Exchange, default: str = JSON) -> str:
+def media_type(exchange: HttpExchange, default: str = JSON) -> str:
     return exchange.request_head.media_type or default
 
 
-def object_media_type(exchange: Exchange) -> str:
+def object_media_type(exchange: HttpExchange) -> str:
     """The media type of a body with an object. Raises StatusError 415."""
     found = exchange.request_head.media_type or JSON
     if found in ("text/yaml", "application/x-yaml"):
@@ -73,4 +73,4 @@ def object_media_type(exchange: Exchange) -> str:
 
 def decoded(decode: Callable[[], T], data: bytes) -> Awaitable[T]:
     """The result of `decode`, which runs on another thread for big bodies."""
-    return aside(decode, len(data), ASIDE_BYTES if data[:1] in (b"{", b"k") else YAML_ASIDE_BYTES)
+    return offload(decode, len(data), OFFLOAD_BYTES if data[:1] in (b"{", b"k") else YAML_OFFLOAD_BYTES)

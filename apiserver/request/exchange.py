@@ -11,16 +11,16 @@ import orjson
 
 from apimachinery import errors, protobuf
 from apimachinery.errors import StatusError
-from apiserver.ports import ANONYMOUS, Receive, Scope, Send, User
-from apiserver.request.head import JSON, PLAIN, PROTOBUF, YAML, Representation, RequestHead, takes_gzip
+from apiserver.interfaces import ANONYMOUS, Receive, Scope, Send, User
+from apiserver.request.request_info import JSON, PLAIN, PROTOBUF, YAML, Representation, RequestHead, takes_gzip
 from component_base.rng import uuid4
-from component_base.turns import next_turn
+from component_base.time_slicing import next_time_slice
 from serving.cohorts import AT_ONCE, NEXT_TURN
 
 #: As upstream: compressing less than this costs more than it saves.
 COMPRESS_FROM_BYTES = 128 * 1024
 #: From here on compression is moved off the loop's thread.
-COMPRESS_ASIDE_BYTES = 1024 * 1024
+COMPRESS_OFFLOAD_BYTES = 1024 * 1024
 #: A response in pieces that is no longer than this is sent as one: the pods of most nodes, for example.
 PIECE_BYTES = 256 * 1024
 MAX_WARNINGS_BYTES = 4096
@@ -33,7 +33,7 @@ _NO_CACHE: Header = (b"cache-control", b"no-cache, private")
 COMPRESSED: tuple[Header, ...] = ((b"content-encoding", b"gzip"), (b"vary", b"Accept-Encoding"))
 
 
-class Exchange:
+class HttpExchange:
     """One HTTP request and its response, on top of ASGI."""
 
     def __init__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -97,17 +97,17 @@ class Exchange:
 
     # -- Responses
 
-    def answer_through(self, send: Send, receive: Receive) -> None:
+    def respond_through(self, send: Send, receive: Receive) -> None:
         """Routes the response through other ASGI callables, such as a WebSocket's, instead of the connection."""
         self.send, self.receive, self.sink = send, receive, None
 
-    def standing_headers(self) -> list[Header]:
+    def common_headers(self) -> list[Header]:
         """Returns the headers that every response has."""
         self.audit_id = self.audit_id or self.headers.get("audit-id", "") or uuid4()
         return [(b"audit-id", self.audit_id.encode("latin-1")), _NO_CACHE, *self.marks]
 
     def head(self, content_type: str, extra: Iterable[Header] = ()) -> list[Header]:
-        headers = self.standing_headers()
+        headers = self.common_headers()
         headers.append((b"content-type", content_type.encode()))
         if self.warnings:
             headers += [(b"warning", warning) for warning in _warnings(self.warnings)]
@@ -123,7 +123,7 @@ class Exchange:
         """Sends a complete response, gzipped if it is large and the client accepts that."""
         headers = self.head(content_type, extra)
         if compress and len(body) >= COMPRESS_FROM_BYTES and self.takes_gzip:
-            if len(body) >= COMPRESS_ASIDE_BYTES:
+            if len(body) >= COMPRESS_OFFLOAD_BYTES:
                 body = await asyncio.to_thread(gzip.compress, body, 1)
             else:
                 body = gzip.compress(body, 1)
@@ -168,7 +168,7 @@ class Exchange:
                     self.size += len(data)
                 if data:
                     await self.send({"type": "http.response.body", "body": data, "more_body": True})
-                await next_turn()
+                await next_time_slice()
         rest = packer.flush() if packer is not None else b""
         await self.send({"type": "http.response.body", "body": rest})
 
@@ -214,7 +214,7 @@ class Exchange:
         if self.representation.transform == "PartialObjectMetadataList":
             raise StatusError(406, "NotAcceptable", "this is a single object: ask for PartialObjectMetadata")
 
-    async def answer_no_page(self) -> None:
+    async def respond_not_found(self) -> None:
         """Sends the plain-text 404 for an unknown non-resource path; clients print their own message for it."""
         await self.answer(404, NO_PAGE, TEXT, [(b"x-content-type-options", b"nosniff")])
 
@@ -237,7 +237,7 @@ async def _all(pieces: Iterator[bytes]) -> list[bytes]:
     chunks = []
     for piece in pieces:
         chunks.append(piece)
-        await next_turn()
+        await next_time_slice()
     return chunks
 
 

@@ -6,9 +6,9 @@ Requests with the same head share their counter, so that most need no lookup.
 from collections.abc import Iterator, Sequence
 from contextvars import ContextVar
 
-from apiserver.ports import ANONYMOUS
-from apiserver.request.exchange import Exchange
-from apiserver.request.head import RequestHead
+from apiserver.interfaces import ANONYMOUS
+from apiserver.request.exchange import HttpExchange
+from apiserver.request.request_info import RequestHead
 from apiserver.storage.store import SECONDS
 from component_base.distribution import Distribution
 from component_base.metrics_text import Family, labelled, publish
@@ -78,7 +78,7 @@ _terminations: dict[tuple[Key, int], int] = {}
 deprecated: set[tuple[str, str, str, str]] = set()
 
 
-def record(exchange: Exchange, seconds: float) -> None:
+def record(exchange: HttpExchange, seconds: float) -> None:
     series, status = exchange.request_head.series, exchange.status
     if series is None:
         # The counter of such requests; None if a client seems to invent names.
@@ -103,7 +103,7 @@ def record(exchange: Exchange, seconds: float) -> None:
         series.sizes.observe(exchange.size if series.is_read else exchange.body_size)
 
 
-def _may_add_labels(exchange: Exchange, status: int) -> bool:
+def _may_add_labels(exchange: HttpExchange, status: int) -> bool:
     """Returns False if an anonymous client may have invented the resource: label values are kept for ever."""
     return exchange.user is not ANONYMOUS or not exchange.target.resource or 0 < status < 400
 
@@ -124,7 +124,7 @@ def key_of(head: RequestHead) -> Key:
     return (verb, target.group, target.version, target.resource, target.subresource, scope, "apiserver")
 
 
-def terminated(exchange: Exchange, code: int) -> None:
+def terminated(exchange: HttpExchange, code: int) -> None:
     """Counts a request that the server ended to protect itself: too many requests, or one that took too long."""
     key = (key_of(exchange.request_head), code)
     if key in _terminations or (_may_add_labels(exchange, code) and len(_terminations) < MAX_KEYS):

@@ -9,15 +9,15 @@ from functools import partial
 from typing import Any
 
 from apimachinery import errors
-from apiserver.request.exchange import Exchange
-from apiserver.request.head import RequestTarget
-from apiserver.storage.store import StoreTimes
+from apiserver.request.exchange import HttpExchange
+from apiserver.request.request_info import RequestInfo
+from apiserver.storage.store import EtcdMetrics
 from apiserver.storage.watchers import Watcher
 from component_base.clock import Clock
 
 PATH = "/debug/traffic"
 #: Recording continues for this long after the last poll.
-LOOK_SECONDS = 10.0
+RECORDING_SECONDS = 10.0
 #: Notes that are kept; older ones are dropped, and their number tells the reader so.
 MAXIMUM_NOTES = 2000
 #: Clients whose watches a response lists; `others` counts those that were left out.
@@ -27,8 +27,8 @@ MAXIMUM_CLIENTS = 300
 Client = tuple[str, str]
 
 
-class Traffic:
-    def __init__(self, clock: Clock, store: StoreTimes) -> None:
+class TrafficRecorder:
+    def __init__(self, clock: Clock, store: EtcdMetrics) -> None:
         self._clock = clock
         self._store = store
         self._until = 0.0
@@ -38,13 +38,13 @@ class Traffic:
         self._notes: deque[tuple[int, float, str, str, str, str, int, float]] = deque(maxlen=MAXIMUM_NOTES)
         self._watches: dict[Watcher, tuple[Client, str]] = {}
 
-    def asked(self, exchange: Exchange, seconds: float) -> None:
+    def asked(self, exchange: HttpExchange, seconds: float) -> None:
         """Records a completed request. Call it only if `is_on`."""
         target = exchange.target
         if target.verb != "watch" and target.path != PATH:
             self._note(client_of(exchange), target.verb, subject(target), exchange.status, seconds)
 
-    def opened(self, watcher: Watcher, exchange: Exchange) -> None:
+    def opened(self, watcher: Watcher, exchange: HttpExchange) -> None:
         client, about = client_of(exchange), subject(exchange.target)
         self._watches[watcher] = client, about
         if self.is_on:
@@ -65,14 +65,14 @@ class Traffic:
         milliseconds = round(seconds * 1000, 1)
         self._notes.append((self._number, round(self._clock.now(), 3), *client, verb, about, status, milliseconds))
 
-    async def answer(self, exchange: Exchange) -> None:
+    async def answer(self, exchange: HttpExchange) -> None:
         await exchange.answer_object(200, self.report(exchange.query.get("after", "0")))
 
     def report(self, after: str) -> dict[str, Any]:
         """Returns the open watches and the records with sequence numbers above `after`. Raises StatusError 400."""
         if not after.isascii() or not after.isdigit() or len(after) > 18:
             raise errors.bad_request("after must be the number of the last note that you have seen, 0 at first")
-        self._until = self._clock.monotonic() + LOOK_SECONDS
+        self._until = self._clock.monotonic() + RECORDING_SECONDS
         if not self.is_on:
             self.is_on = True
             for watcher, (client, about) in self._watches.items():
@@ -90,11 +90,11 @@ class Traffic:
         }
 
 
-def client_of(exchange: Exchange) -> Client:
+def client_of(exchange: HttpExchange) -> Client:
     return exchange.user.name, exchange.headers.get("user-agent", "").partition("/")[0][:60]
 
 
-def subject(target: RequestTarget) -> str:
+def subject(target: RequestInfo) -> str:
     """Returns a request's resource, such as `pods/status` or `deployments.apps`, or a non-resource path's first
     segment.
     """

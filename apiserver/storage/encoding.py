@@ -15,8 +15,8 @@ import orjson
 from msgspec import Struct
 
 from apimachinery import Obj
-from apimachinery.alike import same
-from apimachinery.selectable import Metadata, Plain, Selectable, no_fields, text
+from apimachinery.content_cache import same
+from apimachinery.selectable import Metadata, MetadataView, Selectable, no_fields, text
 from component_base.free_memory import empty_at_rest
 
 _HEAD = re.compile(
@@ -76,7 +76,7 @@ def replace_revision(data: bytes, revision: int) -> bytes:
     return b'%b"resourceVersion":"%d"%b%b' % (data[:end], revision, comma, data[old.end() :])
 
 
-class Packed(Struct, gc=False, frozen=True):
+class CompressedObject(Struct, gc=False, frozen=True):
     """An object's JSON, compressed with the similar object `like` as zlib dictionary. `len` is the
     uncompressed size.
     """
@@ -94,7 +94,7 @@ class Packed(Struct, gc=False, frozen=True):
         return zlib.decompressobj(-zlib.MAX_WBITS, self.like).decompress(self.deflated)
 
 
-def pack(data: bytes, like: bytes) -> bytes | Packed:
+def pack(data: bytes, like: bytes) -> bytes | CompressedObject:
     """Compresses `data` with `like` as dictionary, or returns it as is unless that halves its size.
 
     For a pod, compression takes 20 µs and decompression 1 µs.
@@ -102,11 +102,15 @@ def pack(data: bytes, like: bytes) -> bytes | Packed:
     # With a Huffman code of its own, each would take twice as long to unpack.
     stream = zlib.compressobj(4, zlib.DEFLATED, -zlib.MAX_WBITS, 4, zlib.Z_FIXED, like)
     deflated = stream.compress(data) + stream.flush()
-    return Packed(like, deflated, len(data), data.index(b'"metadata"')) if 2 * len(deflated) < len(data) else data
+    return (
+        CompressedObject(like, deflated, len(data), data.index(b'"metadata"'))
+        if 2 * len(deflated) < len(data)
+        else data
+    )
 
 
 #: How many different sets of labels and fields per resource are shared between entries.
-MOST_SHARED = 1000
+MAX_INTERNED = 1000
 Labels = Mapping[str, str]
 NO_LABELS: Labels = {}
 BY_NAME = Selectable()
@@ -117,7 +121,7 @@ _NO_FIELDS: Fields = {}
 NAMES = ("metadata.name", "metadata.namespace")
 
 
-class Summary(Struct, gc=False, frozen=True):
+class IndexedFields(Struct, gc=False, frozen=True):
     """The parts of an object that selectors match: namespace, name, labels and selectable fields."""
 
     namespace: str
@@ -141,7 +145,7 @@ class Indexer:
             view, self._read = dict, lambda obj: {path: text(_at(obj, path)) for path in extra}  # type: ignore[assignment]
         self._decoder = msgspec.json.Decoder(view)
         self._extra = extra
-        self._plain = msgspec.json.Decoder(Plain) if kind.is_read_when_asked else None
+        self._plain = msgspec.json.Decoder(MetadataView) if kind.is_read_when_asked else None
         self._fields_of = self.fields  # one object for all summaries
         self._tables: dict[tuple[tuple[str, str], ...], dict[str, str]] = {}
         self._words: dict[str, str] = {}
@@ -156,16 +160,16 @@ class Indexer:
     def fields(self, data: bytes) -> Fields:
         return self._read(self._decoder.decode(data))
 
-    def summary(self, data: bytes) -> Summary:
+    def summary(self, data: bytes) -> IndexedFields:
         if self._plain is not None:
             about = self._plain.decode(data).metadata
             labels = self._shared(about.labels) if about.labels else NO_LABELS
-            return Summary(sys.intern(about.namespace), about.name, labels, _NO_FIELDS, self._fields_of)
+            return IndexedFields(sys.intern(about.namespace), about.name, labels, _NO_FIELDS, self._fields_of)
         view: Any = self._decoder.decode(data)
         fields = self._read(view)
         metadata = msgspec.convert(view["metadata"], Metadata) if self._extra else view.metadata
         labels = self._shared(metadata.labels) if metadata.labels else NO_LABELS
-        return Summary(
+        return IndexedFields(
             sys.intern(metadata.namespace), metadata.name, labels, self._shared(fields) if fields else fields
         )
 
@@ -174,7 +178,7 @@ class Indexer:
         key = tuple(table.items())
         found = self._tables.get(key)
         if found is None:
-            if len(self._tables) >= MOST_SHARED:
+            if len(self._tables) >= MAX_INTERNED:
                 self._forget()
             # Each pod has its own address, but the phase, account and scheduler of many others.
             found = self._tables[key] = {name: self._words.setdefault(value, value) for name, value in key}

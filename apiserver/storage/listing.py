@@ -10,14 +10,14 @@ import orjson
 from msgspec import Struct
 
 from apimachinery import errors
-from apiserver.storage.cache import CacheEntry, Change, Hint, ResourceCache, total
-from apiserver.storage.feed import Feed, too_large
+from apiserver.storage.reflector import Reflector, too_large
+from apiserver.storage.watch_cache import CacheEntry, Change, IndexHint, ResourceCache, total
 from component_base.rpc import Code, RpcError
 from kubeclient.etcd3 import EtcdClient, prefix_end
 
 EXACT, NOT_OLDER_THAN = "Exact", "NotOlderThan"
 #: Each page goes through the changes since its revision: so many hold up other requests for some milliseconds.
-MOST_UNDONE = 20_000
+MAX_REWIND_REVISIONS = 20_000
 _COMPACTED = "The resourceVersion for the provided list is too old."
 _EXPIRED = (
     "The provided continue parameter is too old to display a consistent list result. You can start a new list without "
@@ -27,7 +27,7 @@ _EXPIRED = (
 )
 
 
-class Token(NamedTuple):
+class ContinueToken(NamedTuple):
     """A list's continue token. `revision` -1 means the latest, and is issued after a token has expired."""
 
     revision: int
@@ -38,23 +38,23 @@ class Token(NamedTuple):
         return base64.urlsafe_b64encode(body).rstrip(b"=").decode()
 
 
-def parse_token(text: str) -> Token:
+def parse_token(text: str) -> ContinueToken:
     """Decodes a continue token. Raises StatusError 400 if it is invalid."""
     try:
         body = orjson.loads(base64.b64decode(text + "=" * (-len(text) % 4), b"-_", validate=True))
         version, revision, start = body["v"], body["rv"], body["start"]
         is_ours = version == "meta.k8s.io/v1" and isinstance(revision, int) and revision != 0
         if is_ours and isinstance(start, str) and start and ".." not in start.split("/"):
-            return Token(revision, start)
+            return ContinueToken(revision, start)
     except (ValueError, KeyError, TypeError):
         pass
     raise errors.bad_request("invalid continue token: it is none that a list has given")
 
 
-class TokenExpired(errors.StatusError):
+class ContinueTokenExpiredError(errors.StatusError):
     """The 410 error for an expired continue token. It carries a new token to list the rest at a newer revision."""
 
-    def __init__(self, onward: Token) -> None:
+    def __init__(self, onward: ContinueToken) -> None:
         super().__init__(410, "Expired", _EXPIRED)
         self._onward = onward
 
@@ -65,22 +65,22 @@ class TokenExpired(errors.StatusError):
 class ListQuery(Struct, frozen=True):
     namespace: str = ""
     limit: int = 0
-    token: Token | None = None
+    token: ContinueToken | None = None
     #: None asks for the newest revision, 0 for any.
     revision: int | None = None
     match: str = ""
     #: None matches everything.
     matches: Callable[[CacheEntry], bool] | None = None
     #: The values of which `matches` demands one, so that an index can find the candidates.
-    hint: Hint | None = None
+    hint: IndexHint | None = None
     #: Whether a name identifies a single object. In a list of all namespaces it does not.
     is_of_one: bool = False
 
 
-class Page(Struct, frozen=True):
+class ListPage(Struct, frozen=True):
     entries: list[CacheEntry]
     revision: int
-    token: Token | None = None
+    token: ContinueToken | None = None
     remaining: int | None = None
     known_size: tuple[int, int] | None = None
 
@@ -91,11 +91,11 @@ class Page(Struct, frozen=True):
 
 
 class Lister:
-    def __init__(self, client: EtcdClient, feed: Feed) -> None:
+    def __init__(self, client: EtcdClient, feed: Reflector) -> None:
         self._client = client
         self._feed = feed
 
-    async def list(self, cache: ResourceCache, query: ListQuery) -> Page:
+    async def list(self, cache: ResourceCache, query: ListQuery) -> ListPage:
         after, revision = "", query.revision
         exact = revision if query.match == EXACT or (not query.match and query.limit) else None
         if query.token is not None:
@@ -114,14 +114,14 @@ class Lister:
             await self._feed.reached(revision, cache)
         return page(cache, query, after, cache.at(self._feed.revision))
 
-    async def _exact(self, cache: ResourceCache, query: ListQuery, after: str, revision: int) -> Page:
+    async def _exact(self, cache: ResourceCache, query: ListQuery, after: str, revision: int) -> ListPage:
         """Reads this revision from the cache if that still has all changes since, otherwise from etcd.
 
         Raises StatusError 410 if etcd has compacted the revision, even if nothing has changed since: the response must
         not depend on what this server still remembers.
         """
         await self._feed.reached(revision, cache)
-        if is_recent := max(cache.floor, cache.readable_since, cache.revision - MOST_UNDONE) <= revision:
+        if is_recent := max(cache.floor, cache.readable_since, cache.revision - MAX_REWIND_REVISIONS) <= revision:
             try:
                 with self._feed.times.of("get", cache.prefix):
                     await self._client.range(cache.prefix.encode(), revision=revision, count_only=True)
@@ -132,7 +132,7 @@ class Lister:
             return page(cache, query, after, revision, later)
         return await self._stored(cache, query, after, revision)
 
-    async def _stored(self, cache: ResourceCache, query: ListQuery, after: str, revision: int) -> Page:
+    async def _stored(self, cache: ResourceCache, query: ListQuery, after: str, revision: int) -> ListPage:
         """Reads a revision from etcd itself."""
         start, end = _bounds(cache.prefix, query, after)
         found: list[CacheEntry] = []
@@ -148,17 +148,17 @@ class Lister:
                     found.append(entry)
                 if query.limit and len(found) == query.limit and (position + 1 < len(result.kvs) or result.more):
                     left = None if query.matches else result.count - position - 1
-                    return Page(found, revision, Token(revision, _start(query, entry)), left)
+                    return ListPage(found, revision, ContinueToken(revision, _start(query, entry)), left)
             if not result.more:
-                return Page(found, revision)
+                return ListPage(found, revision)
             start = result.kvs[-1].key + b"\0"
 
 
-def page(cache: ResourceCache, query: ListQuery, after: str, revision: int, later: Sequence[Change] = ()) -> Page:
+def page(cache: ResourceCache, query: ListQuery, after: str, revision: int, later: Sequence[Change] = ()) -> ListPage:
     """Reads the cache's state as it was before the `later` changes, which come oldest first (KEP-4988)."""
     matches, namespace = query.matches, query.namespace
     if matches is None and not query.limit and not after and not later:
-        return Page(cache.whole(namespace), revision, known_size=cache.size(namespace))
+        return ListPage(cache.whole(namespace), revision, known_size=cache.size(namespace))
     entries: Iterable[CacheEntry]
     entries = cache.within(namespace, after) if query.hint is None else cache.hinted(namespace, after, query.hint)
     prefix, by_key = namespace and f"{namespace}/", attrgetter("key")
@@ -167,7 +167,7 @@ def page(cache: ResourceCache, query: ListQuery, after: str, revision: int, late
         restored = sorted([one for one in then.values() if one is not None], key=by_key)
         entries = heapq.merge((one for one in entries if one.key not in then), restored, key=by_key)
     if not query.limit:
-        return Page([e for e in entries if matches is None or matches(e)], revision)
+        return ListPage([e for e in entries if matches is None or matches(e)], revision)
     found: list[CacheEntry] = []
     for entry in entries:
         if matches is not None and not matches(entry):
@@ -175,9 +175,9 @@ def page(cache: ResourceCache, query: ListQuery, after: str, revision: int, late
         if len(found) == query.limit:
             grown = sum((key in cache.entries) - (old is not None) for key, old in then.items() if key > found[-1].key)
             rest = None if matches else cache.count(namespace, found[-1].key) - grown
-            return Page(found, revision, Token(revision, _start(query, found[-1])), rest)
+            return ListPage(found, revision, ContinueToken(revision, _start(query, found[-1])), rest)
         found.append(entry)
-    return Page(found, revision)
+    return ListPage(found, revision)
 
 
 def _start(query: ListQuery, last: CacheEntry) -> str:
@@ -204,4 +204,4 @@ def _past(error: RpcError, query: ListQuery, revision: int, current: int) -> Exc
         return too_large(revision, current)
     if query.token is None:
         return errors.expired(_COMPACTED)
-    return TokenExpired(Token(-1, query.token.start))
+    return ContinueTokenExpiredError(ContinueToken(-1, query.token.start))

@@ -23,7 +23,7 @@ LEASE_SHARE_OBJECTS = 1000
 
 
 class ObjectStore:
-    def __init__(self, client: EncryptedStore, clock: Clock, times: StoreTimes) -> None:
+    def __init__(self, client: EncryptedStore, clock: Clock, times: EtcdMetrics) -> None:
         self._client = client
         self._clock = clock
         self._times = times
@@ -72,7 +72,7 @@ class ObjectStore:
 
 
 @contextmanager
-def refusals() -> Iterator[None]:
+def translate_etcd_errors() -> Iterator[None]:
     """Re-raises etcd's RpcError as StatusError, for code that knows only the Kubernetes API."""
     try:
         yield
@@ -98,7 +98,7 @@ SECONDS = (0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1.0, 1.25, 1.5, 2, 3, 4,
 _LABELS = ("operation", "group", "resource")
 
 
-class StoreTimes:
+class EtcdMetrics:
     def __init__(self, clock: Clock) -> None:
         self.now = clock.monotonic
         #: By operation and by the common prefix of a resource's keys.
@@ -107,7 +107,7 @@ class StoreTimes:
         #: Number of events, by the prefix of their keys.
         self.received: dict[str, int] = {}
         #: (operation, key): measures one call. Upstream's operations: get, list, create, update, delete.
-        self.of = partial(Call, self)
+        self.of = partial(EtcdRequestTimer, self)
 
     def totals(self) -> dict[str, int]:
         """Returns the number of etcd requests by operation, and of received watch events under `events`."""
@@ -140,10 +140,10 @@ class StoreTimes:
         return families
 
 
-class Call:
+class EtcdRequestTimer:
     __slots__ = ("_began", "_key", "_operation", "_times")
 
-    def __init__(self, times: StoreTimes, operation: str, key: str) -> None:
+    def __init__(self, times: EtcdMetrics, operation: str, key: str) -> None:
         self._times = times
         self._operation = operation
         self._key = key

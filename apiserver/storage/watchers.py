@@ -9,7 +9,16 @@ from collections.abc import Callable, Hashable, Iterable, Sized
 from itertools import chain
 from typing import Protocol
 
-from apiserver.storage.cache import ADDED, DELETED, MODIFIED, CacheEntry, Change, Hint, ResourceCache, Shown
+from apiserver.storage.watch_cache import (
+    ADDED,
+    DELETED,
+    MODIFIED,
+    CacheEntry,
+    Change,
+    IndexHint,
+    Projection,
+    ResourceCache,
+)
 
 log = logging.getLogger(__name__)
 
@@ -37,10 +46,10 @@ class Watcher:
     has not been sent the state with which its watch begins, they wait for the coroutine in `verbs/watch.py`.
     """
 
-    def __init__(self, beat: Beat | None = None, sink: Sink | None = None) -> None:
-        self._beat = beat or Beat()
+    def __init__(self, beat: FlushTimer | None = None, sink: Sink | None = None) -> None:
+        self._beat = beat or FlushTimer()
         self._sink = sink
-        self._pace = Pace()
+        self._pace = FlushThrottle()
         self._pending: list[bytes] = []
         self._bytes = 0
         self._heard = 0
@@ -133,7 +142,12 @@ class WatchGroup:
     """
 
     def __init__(
-        self, matches: Matches, render: Render, everything: bool = False, after: int = 0, shown: Shown | None = None
+        self,
+        matches: Matches,
+        render: Render,
+        everything: bool = False,
+        after: int = 0,
+        shown: Projection | None = None,
     ) -> None:
         self.watchers: set[Watcher] = set()
         self._shown = shown
@@ -188,7 +202,7 @@ class WatchHub:
 
     def __init__(self, cache: ResourceCache) -> None:
         self._cache = cache
-        self._groups: dict[Hashable, tuple[WatchGroup, Hint, str]] = {}
+        self._groups: dict[Hashable, tuple[WatchGroup, IndexHint, str]] = {}
         #: Groups without a hint.
         self._open: set[WatchGroup] = set()
         #: By the label or field of the hint, then by its value and the view's namespace: many have the same names.
@@ -197,7 +211,12 @@ class WatchHub:
         cache.resets.append(self.close)
 
     def join(
-        self, view: Hashable, make: Callable[[], WatchGroup], watcher: Watcher, hint: Hint | None = None, only: str = ""
+        self,
+        view: Hashable,
+        make: Callable[[], WatchGroup],
+        watcher: Watcher,
+        hint: IndexHint | None = None,
+        only: str = "",
     ) -> WatchGroup:
         """Adds a watch to the group with the key `view`, which `make` creates if needed, and returns the group.
 
@@ -275,22 +294,22 @@ class WatchHub:
 TICK_SECONDS = 0.005
 #: Under load a watcher waits for the next frame, which has this many ticks.
 FRAME_TICKS = 4
-#: A watch is under load after `SEVERAL` events in each of `FRAMES` frames, which is 200 a second for 60 ms. The events
-#: that follow from a single change (a pod is created, bound, started) are always fewer, so none of its steps has to
-#: wait for a frame.
-SEVERAL = 4
+#: A watch is under load after `BUSY_EVENTS_PER_FRAME` events in each of `FRAMES` frames, which is 200 a second for 60
+#: ms. The events that follow from a single change (a pod is created, bound, started) are always fewer, so none of its
+#: steps has to wait for a frame.
+BUSY_EVENTS_PER_FRAME = 4
 FRAMES = 3
 #: etcd pauses now and then for an fsync, so the load counts as over only after this many further frames without it.
-PATIENCE = 3
+COOLDOWN_FRAMES = 3
 #: The event loop's timers have whole milliseconds and may fire this early; that still counts as the tick they were set
 #: for.
 EARLY_SECONDS = 0.001
 #: Watches of larger groups, such as all nodes' proxies, take turns: so many are written to between pauses of a tick.
 #: Otherwise writes would grow with nodes times changes, and each step of a request would wait for thousands of them.
-CROWD = 64
+FANOUT_BATCH = 64
 
 
-class Pace:
+class FlushThrottle:
     """Decides when a watch may flush next. All watches use the same time slots, so that they can share timers."""
 
     __slots__ = ("_frame", "_heard", "_loaded", "silent_until")
@@ -308,15 +327,15 @@ class Pace:
         tick = int((now + EARLY_SECONDS) / TICK_SECONDS)
         frame = tick // FRAME_TICKS
         if frame != self._frame:
-            one = 1 if heard - self._heard >= SEVERAL else -1
+            one = 1 if heard - self._heard >= BUSY_EVENTS_PER_FRAME else -1
             empty = frame - self._frame - 1
-            self._loaded = min(max(0, self._loaded + one - empty), FRAMES + PATIENCE)
+            self._loaded = min(max(0, self._loaded + one - empty), FRAMES + COOLDOWN_FRAMES)
             self._frame, self._heard = frame, heard
         following = (frame + 1) * FRAME_TICKS if self._loaded >= FRAMES else tick + 1
         self.silent_until = following * TICK_SECONDS
 
 
-class Beat:
+class FlushTimer:
     """One timer for all watches that wait for the same moment."""
 
     def __init__(self) -> None:
@@ -346,7 +365,7 @@ class Beat:
     def _strike(self, at: float) -> None:
         is_serving = bool(self._queue)
         for watcher in self._due.pop(at):
-            if len(watcher.group) > CROWD:
+            if len(watcher.group) > FANOUT_BATCH:
                 self._queue.append(watcher)
             else:
                 watcher.speak()
@@ -354,7 +373,7 @@ class Beat:
             self._serve()
 
     def _serve(self) -> None:
-        for _ in range(min(CROWD, len(self._queue))):
+        for _ in range(min(FANOUT_BATCH, len(self._queue))):
             self._queue.popleft().speak()
         if self._queue:
             asyncio.get_running_loop().call_later(TICK_SECONDS, self._serve)

@@ -9,9 +9,9 @@ from msgspec import Struct
 from apimachinery import Obj, errors
 from apiserver.authn.chain import RequestAuthenticator
 from apiserver.authn.options import audiences
-from apiserver.authz.modes import ModeAuthorizer
-from apiserver.ports import Admission, Answerer, Call, Objects
-from apiserver.tokens import access
+from apiserver.authz.modes import UnionAuthorizer
+from apiserver.interfaces import Admission, Objects, SubresourceRequest, VirtualResourceHandler
+from apiserver.tokens import reviews
 from apiserver.tokens.request import Issuer, TokenRequests
 from component_base import jwt
 from component_base.clock import Clock
@@ -27,35 +27,35 @@ def declare(flags: FlagSet) -> None:
     flags.string("service-account-jwks-uri", "", "where others find our keys; by default this apiserver's address")
 
 
-class Tokens(Struct, frozen=True):
+class TokenEndpoints(Struct, frozen=True):
     """The token and review handlers by (plural, subresource), and the OIDC discovery documents by path."""
 
-    answerers: Mapping[tuple[str, str], Answerer]
-    documents: "Mapping[str, Document]"
+    answerers: Mapping[tuple[str, str], VirtualResourceHandler]
+    documents: "Mapping[str, StaticResponse]"
 
 
 def build(
     values: Values,
     objects: Objects,
     authenticator: RequestAuthenticator,
-    authorizer: ModeAuthorizer,
+    authorizer: UnionAuthorizer,
     clock: Clock,
     external_address: str,
     rng: Rng,
     admission: Admission,
-) -> Tokens:
+) -> TokenEndpoints:
     """Builds the token and review endpoints. `external_address` is this apiserver's host:port.
 
     Raises FileNotFoundError or ValueError for invalid flags or key files.
     """
     issuers = values["service-account-issuer"]
-    answerers: dict[tuple[str, str], Answerer] = {
-        ("tokenreviews", ""): partial(access.token_review, authenticator.tokens, audiences(values)),
-        ("selfsubjectreviews", ""): partial(access.own_identity, clock),
-        ("subjectaccessreviews", ""): partial(access.access, authorizer, "SubjectAccessReview"),
-        ("localsubjectaccessreviews", ""): partial(access.access, authorizer, access.LOCAL),
-        ("selfsubjectaccessreviews", ""): partial(access.access, authorizer, access.OWN),
-        ("selfsubjectrulesreviews", ""): partial(access.own_rules, authorizer),
+    answerers: dict[tuple[str, str], VirtualResourceHandler] = {
+        ("tokenreviews", ""): partial(reviews.token_review, authenticator.tokens, audiences(values)),
+        ("selfsubjectreviews", ""): partial(reviews.self_subject_review, clock),
+        ("subjectaccessreviews", ""): partial(reviews.access, authorizer, "SubjectAccessReview"),
+        ("localsubjectaccessreviews", ""): partial(reviews.access, authorizer, reviews.LOCAL),
+        ("selfsubjectaccessreviews", ""): partial(reviews.access, authorizer, reviews.OWN),
+        ("selfsubjectrulesreviews", ""): partial(reviews.self_subject_rules_review, authorizer),
         ("serviceaccounts", "token"): no_signing_key,
     }
     if values["service-account-signing-key-file"]:
@@ -71,10 +71,10 @@ def build(
         answerers["serviceaccounts", "token"] = TokenRequests(issuer, objects, clock, rng, admission)
     keys = [key for path in values["service-account-key-file"] for key in jwt.load_public_keys(path)]
     uri = values["service-account-jwks-uri"] or f"https://{external_address}{JWKS_PATH}"
-    return Tokens(answerers, documents_of(issuers[0], uri, keys) if issuers else {})
+    return TokenEndpoints(answerers, oidc_documents(issuers[0], uri, keys) if issuers else {})
 
 
-async def no_signing_key(call: Call, body: Obj) -> Obj:
+async def no_signing_key(call: SubresourceRequest, body: Obj) -> Obj:
     """Rejects a TokenRequest with 404; used if no signing key is configured."""
     raise errors.not_found("serviceaccounts/token", "", call.name)
 
@@ -84,7 +84,7 @@ CONFIGURATION_PATH = "/.well-known/openid-configuration"
 CACHE_CONTROL = "public, max-age=3600"
 
 
-class Document(Struct, frozen=True):
+class StaticResponse(Struct, frozen=True):
     """The response to a GET of a non-resource URL."""
 
     content_type: str
@@ -92,7 +92,7 @@ class Document(Struct, frozen=True):
     cache_control: str = CACHE_CONTROL
 
 
-def documents_of(issuer: str, jwks_uri: str, keys: Sequence[VerificationKey]) -> dict[str, Document]:
+def oidc_documents(issuer: str, jwks_uri: str, keys: Sequence[VerificationKey]) -> dict[str, StaticResponse]:
     """Returns the OIDC discovery document and JWKS by path; empty unless the issuer is an https URL, as
     OIDC requires.
     """
@@ -106,6 +106,8 @@ def documents_of(issuer: str, jwks_uri: str, keys: Sequence[VerificationKey]) ->
         "id_token_signing_alg_values_supported": sorted({key.algorithm for key in keys}),
     }
     return {
-        CONFIGURATION_PATH: Document("application/json", orjson.dumps(configuration)),
-        JWKS_PATH: Document("application/jwk-set+json", orjson.dumps({"keys": [key.as_object() for key in keys]})),
+        CONFIGURATION_PATH: StaticResponse("application/json", orjson.dumps(configuration)),
+        JWKS_PATH: StaticResponse(
+            "application/jwk-set+json", orjson.dumps({"keys": [key.as_object() for key in keys]})
+        ),
     }

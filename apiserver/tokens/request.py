@@ -9,7 +9,7 @@ from msgspec import Struct
 from apimachinery import Obj, errors, timestamps
 from apimachinery.fields import SPEC, Path, invalid
 from apiserver.authn.service_account import username
-from apiserver.ports import Admission, AdmissionRequest, Call, Objects, Operation
+from apiserver.interfaces import Admission, AdmissionRequest, Objects, Operation, SubresourceRequest
 from component_base import jwt
 from component_base.clock import Clock
 from component_base.rng import Rng
@@ -46,7 +46,7 @@ class TokenRequests:
         self._clock = clock
         self._rng = rng
 
-    async def __call__(self, call: Call, body: Obj) -> Obj:
+    async def __call__(self, call: SubresourceRequest, body: Obj) -> Obj:
         options = {name: [value] if name == "dryRun" else value for name, value in call.query if name in _OPTIONS}
         request = AdmissionRequest(
             Operation.CREATE, call.info, "token", call.namespace, call.name, body, None, call.user, "dryRun" in options
@@ -109,7 +109,7 @@ class TokenRequests:
         }
         return jwt.sign(claims, self._issuer.key)
 
-    async def _bound(self, call: Call, wanted: Obj | None) -> dict[str, Obj]:
+    async def _bound(self, call: SubresourceRequest, wanted: Obj | None) -> dict[str, Obj]:
         """By kind, the object whose deletion ends the token; also a pod's node, as information that is not checked."""
         if wanted is None:
             return {}

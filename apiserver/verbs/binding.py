@@ -3,24 +3,24 @@
 from apimachinery import Obj, errors, names, timestamps
 from apimachinery.fields import quote
 from apimachinery.resources import ResourceInfo
-from apiserver.ports import Operation
+from apiserver.interfaces import Operation
 from apiserver.registry.metadata import check_preconditions, put_condition
 from apiserver.registry.writer import admission_request
-from apiserver.request.exchange import Exchange
+from apiserver.request.exchange import HttpExchange
 from apiserver.verbs import decode
-from apiserver.verbs.core import Core, write_of
+from apiserver.verbs.handler_context import HandlerContext, write_of
 from kinds.core.binding import validate
 from kinds.resources import require
 
 SUCCESS = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201}
 
 
-async def bind(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
+async def bind(core: HandlerContext, exchange: HttpExchange, info: ResourceInfo) -> None:
     """POST to the subresource of a pod, or to the virtual resource `bindings`."""
     exchange.choose(tables=False)
     write, name = write_of(exchange), exchange.target.name
     binding = await decode.read_object(exchange, require("v1", "bindings"))
-    decode.settle_names(exchange, info, binding)
+    decode.match_url_names(exchange, info, binding)
     metadata, requested_info, subresource = binding["metadata"], info, exchange.target.subresource
     if not name:
         name, info = metadata.get("name") or "", require("v1", "pods")

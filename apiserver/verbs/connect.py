@@ -6,27 +6,27 @@ from collections.abc import Sequence
 from typing import Any
 
 from apimachinery import errors
-from apimachinery.integers import natural
+from apimachinery.integers import parse_unsigned
 from apimachinery.resources import ResourceInfo
-from apiserver.ports import Admission, AdmissionRequest, Call, Operation
+from apiserver.interfaces import Admission, AdmissionRequest, Operation, SubresourceRequest
 from apiserver.registry.writer import SYSTEM_FIELDS, admission_request
-from apiserver.request.exchange import Exchange
-from apiserver.request.head import is_true
-from apiserver.verbs import decode, managed
-from apiserver.verbs.core import Core, may, write_of
-from kinds import writing
+from apiserver.request.exchange import HttpExchange
+from apiserver.request.request_info import is_true
+from apiserver.verbs import decode, managed_fields
+from apiserver.verbs.handler_context import HandlerContext, require_permission, write_of
+from kinds import write_strategy
 
 #: Subresources that open connections, and what their kinds of options are named after.
 _CONNECTIONS = {"exec": "Exec", "attach": "Attach", "portforward": "PortForward", "proxy": "Proxy"}
 _BY_CREATORS = frozenset(("exec", "attach", "portforward"))
 _FLAGS = frozenset(("stdin", "stdout", "stderr", "tty"))
 #: The responses to these do not repeat what the client sent.
-_ABOUT_THE_ASKER = frozenset(("SelfSubjectReview", "SelfSubjectRulesReview"))
+_SELF_REVIEWS = frozenset(("SelfSubjectReview", "SelfSubjectRulesReview"))
 
 
-def call_of(exchange: Exchange, info: ResourceInfo) -> Call:
+def call_of(exchange: HttpExchange, info: ResourceInfo) -> SubresourceRequest:
     target = exchange.target
-    return Call(
+    return SubresourceRequest(
         info,
         target.subresource,
         target.namespace,
@@ -40,7 +40,7 @@ def call_of(exchange: Exchange, info: ResourceInfo) -> Call:
     )
 
 
-async def answer(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
+async def create_virtual_resource(core: HandlerContext, exchange: HttpExchange, info: ResourceInfo) -> None:
     exchange.choose(tables=False)
     write, kind, subresource = write_of(exchange), info, exchange.target.subresource
     if known := info.subresource(subresource):
@@ -49,20 +49,20 @@ async def answer(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
     if not subresource:  # the uid of a token's request says for which account it is
         for field in SYSTEM_FIELDS:
             body["metadata"].pop(field, None)
-    decode.settle_names(exchange, info, body)
-    writing.apply_defaults(kind, body)
+    decode.match_url_names(exchange, info, body)
+    write_strategy.apply_defaults(kind, body)
     if not subresource:  # those of tokens pass it with their account
         request = admission_request(Operation.CREATE, info, "", body, None, write)
         await core.writer.admission.mutate(request)
         await core.writer.admission.validate(request)
-    if kind.kind not in _ABOUT_THE_ASKER:
-        managed.recorder(exchange, core.clock)(kind, body, None, subresource)
+    if kind.kind not in _SELF_REVIEWS:
+        managed_fields.recorder(exchange, core.clock)(kind, body, None, subresource)
     result = await core.answerers[info.plural, subresource](call_of(exchange, info), body)
     exchange.check_single()
     await exchange.answer_object(201, result)
 
 
-async def _admit(admission: Admission, exchange: Exchange, info: ResourceInfo) -> None:
+async def _admit(admission: Admission, exchange: HttpExchange, info: ResourceInfo) -> None:
     """Passes the query of a connection to admission as an object of its own kind."""
     target = exchange.target
     kind = f"{info.kind}{_CONNECTIONS[target.subresource]}Options"
@@ -88,14 +88,14 @@ def options_of(kind: str, pairs: Sequence[tuple[str, str]], rest: str) -> dict[s
         elif name == "command" and kind == "PodExecOptions":
             found.setdefault(name, []).append(value)
         elif name == "ports" and kind == "PodPortForwardOptions":
-            ports = [natural(one) for one in value.split(",")]
+            ports = [parse_unsigned(one) for one in value.split(",")]
             if any(one is None or one > 65535 for one in ports):
                 raise errors.bad_request("ports must be numbers up to 65535, with commas between them")
             found.setdefault(name, []).extend(ports)
     return found
 
 
-async def connect(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
+async def connect(core: HandlerContext, exchange: HttpExchange, info: ResourceInfo) -> None:
     """Authorizes and admits a log, streaming or proxy request, then calls its connector.
 
     The connector sends the whole response, and raises errors only before it has started.
@@ -105,7 +105,7 @@ async def connect(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
         raise errors.path_not_found()
     if exchange.target.subresource in _BY_CREATORS and exchange.target.verb != "create":
         # WebSockets begin with GET, but a user who may only `get` must not run commands.
-        await may(core, exchange, "create")
+        await require_permission(core, exchange, "create")
     if exchange.target.subresource in _CONNECTIONS:
         await _admit(core.writer.admission, exchange, info)
     exchange.started = True

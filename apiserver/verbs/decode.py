@@ -6,14 +6,14 @@ from apimachinery import Obj, decode, errors, fields
 from apimachinery.gvk import split_api_version
 from apimachinery.resources import ResourceInfo
 from apiserver.catalog import Catalog
-from apiserver.registry.metadata import keep_owners_once, sent_revision, settle_namespace
+from apiserver.registry.metadata import dedupe_owner_references, ensure_request_namespace, sent_revision
 from apiserver.request import body
-from apiserver.request.exchange import Exchange
-from apiserver.verbs.core import field_validation
+from apiserver.request.exchange import HttpExchange
+from apiserver.verbs.handler_context import field_validation
 from kinds import resources
 
 
-async def read_object(exchange: Exchange, info: ResourceInfo) -> Obj:
+async def read_object(exchange: HttpExchange, info: ResourceInfo) -> Obj:
     """The body as an object of `info`'s kind. Raises StatusError 400, 413, 415."""
     mode = field_validation(exchange)
     media = body.object_media_type(exchange)
@@ -21,17 +21,17 @@ async def read_object(exchange: Exchange, info: ResourceInfo) -> Obj:
     decoded = await body.decoded(partial(decode.decode, info, data, media), data)
     exchange.note_object(decoded.obj)
     obj = accept(exchange, info, decoded, mode)
-    keep_owners_once(obj, exchange.warnings)
+    dedupe_owner_references(obj, exchange.warnings)
     return obj
 
 
-def accept(exchange: Exchange, info: ResourceInfo, decoded: decode.Decoded, mode: str) -> Obj:
+def accept(exchange: HttpExchange, info: ResourceInfo, decoded: decode.Decoded, mode: str) -> Obj:
     """Applies fieldValidation and returns the object. Unknown or duplicate fields warn or raise,
     according to `mode`.
     """
     if decoded.unknown or decoded.duplicates:
         if mode == "Strict":
-            raise _strict_refusal(info, decoded.findings)
+            raise _strict_error(info, decoded.findings)
         if mode == "Warn":
             exchange.warnings.extend(decoded.findings)
     exchange.emptied = decoded.emptied
@@ -41,7 +41,7 @@ def accept(exchange: Exchange, info: ResourceInfo, decoded: decode.Decoded, mode
     return obj
 
 
-def _strict_refusal(info: ResourceInfo, complaints: list[str]) -> errors.StatusError:
+def _strict_error(info: ResourceInfo, complaints: list[str]) -> errors.StatusError:
     lines = [one for one in complaints if one.startswith("line ")]  # YAML's parser reports its duplicates in one text
     joined = [*([repeated(lines)] if lines else []), *(one for one in complaints if not one.startswith("line "))]
     message = f"strict decoding error: {', '.join(joined)}"
@@ -59,10 +59,10 @@ def as_resource(catalog: Catalog, api_version: str, kind: str) -> ResourceInfo:
     return found or ResourceInfo(group, version, kind, plural=kind.lower() + "s")
 
 
-def settle_names(exchange: Exchange, info: ResourceInfo, obj: Obj, name: str = "") -> None:
+def match_url_names(exchange: HttpExchange, info: ResourceInfo, obj: Obj, name: str = "") -> None:
     """Copies the URL's namespace to the object. Raises StatusError 400 if it has another, or not the given name."""
     metadata = obj["metadata"]
-    settle_namespace(metadata, exchange.target.namespace if info.namespaced else "")
+    ensure_request_namespace(metadata, exchange.target.namespace if info.namespaced else "")
     if name and (body_name := metadata.get("name")) != name:
         require_name(obj, name)
         raise errors.bad_request(f"the name of the object ({body_name}) does not match the name on the URL ({name})")

@@ -6,13 +6,13 @@ from apimachinery import Obj, decode, errors
 from apimachinery.fields import Path, invalid
 from apimachinery.resources import ResourceInfo
 from apiserver.registry import deletion
-from apiserver.registry.writer import Write
+from apiserver.registry.writer import WriteContext
 from apiserver.request import body
-from apiserver.request.exchange import Exchange
-from apiserver.request.head import is_true
-from apiserver.request.queries import number_of
-from apiserver.verbs.core import Core, may, write_of
-from apiserver.verbs.list import answer_page, read_page
+from apiserver.request.exchange import HttpExchange
+from apiserver.request.query_parameters import number_of
+from apiserver.request.request_info import is_true
+from apiserver.verbs.handler_context import HandlerContext, require_permission, write_of
+from apiserver.verbs.list import read_page, send_page
 
 #: How many objects of a collection are deleted at the same time.
 WORKERS = 16
@@ -23,18 +23,18 @@ _ORPHANS = (
 MAX_OPTIONS_BYTES = 256 * 1024
 
 
-async def delete(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
+async def delete(core: HandlerContext, exchange: HttpExchange, info: ResourceInfo) -> None:
     exchange.choose()
     target = exchange.target
     write = write_of(exchange)
     options = await read_options(exchange, write)
-    if write.options.get(deletion.UNREAD):
+    if write.options.get(deletion.UNSAFE_DELETE_OPTION):
         exchange.annotations["apiserver.k8s.io/unsafe-delete-ignore-read-error"] = ""
-        await may(core, exchange, "unsafe-delete-ignore-read-errors")
-        await core.writer.delete_unread(info, target.namespace, target.name, write)
+        await require_permission(core, exchange, "unsafe-delete-ignore-read-errors")
+        await core.writer.delete_corrupt(info, target.namespace, target.name, write)
         await _succeed(exchange, info)
         return
-    advise(exchange, info, options)
+    warn_about_orphans(exchange, info, options)
     written = await core.writer.delete(info, target.namespace, target.name, options, write)
     if not written.removed or info.strategy.returned_when_deleted:
         status = 202 if not written.removed and options.orphan_dependents is False else 200
@@ -43,20 +43,20 @@ async def delete(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
     await _succeed(exchange, info, uid=written.entry.shared()["metadata"].get("uid", ""))
 
 
-async def _succeed(exchange: Exchange, info: ResourceInfo, **more: str) -> None:
+async def _succeed(exchange: HttpExchange, info: ResourceInfo, **more: str) -> None:
     group = {"group": info.group} if info.group else {}
     details = {"name": exchange.target.name, **group, "kind": info.plural, **more}
     success = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "details": details}
     await exchange.answer_object(200, success)
 
 
-def advise(exchange: Exchange, info: ResourceInfo, options: deletion.Options) -> None:
+def warn_about_orphans(exchange: HttpExchange, info: ResourceInfo, options: deletion.Options) -> None:
     """Warns if a Job is deleted without a propagation policy, since its pods then stay."""
     if info.group_resource == "jobs.batch" and not options.policy and options.orphan_dependents is None:
         exchange.warnings.append(_ORPHANS)
 
 
-async def read_options(exchange: Exchange, write: Write) -> deletion.Options:
+async def read_options(exchange: HttpExchange, write: WriteContext) -> deletion.Options:
     """DeleteOptions from the body, or from the query if there is no body. Raises StatusError 400 and 422."""
     data = await body.read(exchange, MAX_OPTIONS_BYTES)
     given: Obj = {}
@@ -72,8 +72,8 @@ async def read_options(exchange: Exchange, write: Write) -> deletion.Options:
             given["propagationPolicy"] = query["propagationPolicy"]
         if "orphanDependents" in query:
             given["orphanDependents"] = is_true(query["orphanDependents"])
-        if is_true(query.get(deletion.UNREAD, "false")):
-            given[deletion.UNREAD] = True
+        if is_true(query.get(deletion.UNSAFE_DELETE_OPTION, "false")):
+            given[deletion.UNSAFE_DELETE_OPTION] = True
         wanted = {name: query[name] for name in ("uid", "resourceVersion") if query.get(name)}
         if wanted:
             given["preconditions"] = wanted
@@ -81,15 +81,17 @@ async def read_options(exchange: Exchange, write: Write) -> deletion.Options:
     return deletion.parse_options(given)
 
 
-async def delete_collection(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
+async def delete_collection(core: HandlerContext, exchange: HttpExchange, info: ResourceInfo) -> None:
     exchange.choose()
     write = write_of(exchange)
     options = await read_options(exchange, write)
-    if write.options.get(deletion.UNREAD):
+    if write.options.get(deletion.UNSAFE_DELETE_OPTION):
         detail = "is not allowed with DELETECOLLECTION, try again after removing the option"
-        raise errors.invalid("meta.k8s.io", "DeleteOptions", "", [invalid(Path(deletion.UNREAD), True, detail)])
+        raise errors.invalid(
+            "meta.k8s.io", "DeleteOptions", "", [invalid(Path(deletion.UNSAFE_DELETE_OPTION), True, detail)]
+        )
     page = await read_page(core, exchange, info)
-    advise(exchange, info, options)
+    warn_about_orphans(exchange, info, options)
     left, failures = iter(page.entries), list[Exception]()
 
     async def remove() -> None:  # a task for each of 100,000 Events would hold up all other requests
@@ -104,4 +106,4 @@ async def delete_collection(core: Core, exchange: Exchange, info: ResourceInfo) 
     await asyncio.gather(*(remove() for _ in page.entries[:WORKERS]))
     if failures:
         raise failures[0]
-    await answer_page(core, exchange, info, page)
+    await send_page(core, exchange, info, page)

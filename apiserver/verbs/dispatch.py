@@ -6,18 +6,30 @@ from collections.abc import Awaitable, Callable
 from apimachinery import errors
 from apimachinery.errors import StatusError
 from apimachinery.resources import CustomKind, ResourceInfo
-from apiserver.request.exchange import Exchange
-from apiserver.request.head import RequestTarget, Route
+from apiserver.request.exchange import HttpExchange
 from apiserver.request.metrics import deprecated
+from apiserver.request.request_info import RequestInfo, Route
 from apiserver.storage.store import store_error
-from apiserver.verbs import binding, components, connect, create, delete, eviction, get, patch, scale, update, watch
+from apiserver.verbs import (
+    binding,
+    component_status,
+    connect,
+    create,
+    delete,
+    eviction,
+    get,
+    patch,
+    scale,
+    update,
+    watch,
+)
 from apiserver.verbs import list as listing
-from apiserver.verbs.core import Core
+from apiserver.verbs.handler_context import HandlerContext
 from component_base.rpc import RpcError
 
 log = logging.getLogger(__name__)
 
-Handler = Callable[[Core, Exchange, ResourceInfo], Awaitable[None]]
+Handler = Callable[[HandlerContext, HttpExchange, ResourceInfo], Awaitable[None]]
 
 
 _VERBS: dict[str, Handler] = {
@@ -38,7 +50,7 @@ _DEPRECATED = {
 }
 
 
-def dispatch(core: Core, exchange: Exchange) -> Awaitable[None]:
+def dispatch(core: HandlerContext, exchange: HttpExchange) -> Awaitable[None]:
     """Routes an authorized resource request to its verb handler. Raises StatusError."""
     route = exchange.request_head.route
     if route is not None and route.generation == core.catalog.generation:
@@ -46,7 +58,7 @@ def dispatch(core: Core, exchange: Exchange) -> Awaitable[None]:
     return _find(core, exchange)
 
 
-async def _find(core: Core, exchange: Exchange) -> None:
+async def _find(core: HandlerContext, exchange: HttpExchange) -> None:
     target = exchange.target
     info = core.catalog.find(target.group, target.version, target.resource)
     if info is None and not core.catalog.is_builtin_version(target.group, target.version):
@@ -55,7 +67,7 @@ async def _find(core: Core, exchange: Exchange) -> None:
         info = core.catalog.find(target.group, target.version, target.resource)
     if info is None:
         if target.group not in core.catalog.own_groups:
-            await exchange.answer_no_page()
+            await exchange.respond_not_found()
             return
         raise errors.path_not_found()
     if (deprecation := _DEPRECATED.get(info.group_resource)) is not None and _takes(info, exchange):
@@ -63,7 +75,7 @@ async def _find(core: Core, exchange: Exchange) -> None:
         deprecated.add((target.group, target.version, target.resource, target.subresource))
     if not _exists(info, target):
         if info.custom is not None:
-            await exchange.answer_no_page()
+            await exchange.respond_not_found()
             return
         raise errors.path_not_found()
     if info.custom is not None:
@@ -74,21 +86,21 @@ async def _find(core: Core, exchange: Exchange) -> None:
     if target.name and info.verbs == ("create",):  # such virtual resources cannot be read by name
         raise errors.path_not_found()
     if not _takes(info, exchange):
-        raise refused(info, target)
+        raise verb_not_allowed(info, target)
     if target.verb in (("create",) if target.name else ("update", "patch")):
         raise errors.method_not_allowed()
     if (info.plural, "") in core.answerers and target.verb == "create":
-        await connect.answer(core, exchange, info)
+        await connect.create_virtual_resource(core, exchange, info)
         return
     if info.kind == "Binding" and not info.group and target.verb == "create":
         await binding.bind(core, exchange, info)
         return
     if info.kind == "ComponentStatus" and target.verb in ("get", "list"):
-        await components.read(core, exchange, info)
+        await component_status.read(core, exchange, info)
         return
     handler = _VERBS.get(target.verb)
     if handler is None or target.verb not in info.verbs or not info.is_stored:
-        raise refused(info, target)
+        raise verb_not_allowed(info, target)
     if info.namespaced and not target.namespace and target.verb not in ("list", "watch"):
         raise errors.method_not_allowed()
     if info.custom is None and deprecation is None:
@@ -96,19 +108,19 @@ async def _find(core: Core, exchange: Exchange) -> None:
     await handler(core, exchange, info)
 
 
-def _takes(info: ResourceInfo, exchange: Exchange) -> bool:
+def _takes(info: ResourceInfo, exchange: HttpExchange) -> bool:
     """Whether the path accepts the HTTP method at all, whatever the resource supports."""
     if exchange.method == "HEAD":
         return info.custom is not None
     return exchange.method != "OPTIONS" and (exchange.target.verb != "watch" or exchange.method == "GET")
 
 
-def refused(info: ResourceInfo, target: RequestTarget) -> StatusError:
+def verb_not_allowed(info: ResourceInfo, target: RequestInfo) -> StatusError:
     """The error for an unsupported verb; custom resources are named in it."""
     return errors.method_not_allowed(*((info.plural, info.group, target.verb) if info.custom is not None else ()))
 
 
-def _exists(info: ResourceInfo, target: RequestTarget) -> bool:
+def _exists(info: ResourceInfo, target: RequestInfo) -> bool:
     """Whether anything exists under the path for any method: the scope fits, and nothing follows a subresource."""
     if target.rest and target.subresource != "proxy":
         return False
@@ -124,7 +136,7 @@ def _exists(info: ResourceInfo, target: RequestTarget) -> bool:
     return target.verb in ("list", "watch", "deletecollection") or not target.name
 
 
-async def custom(core: Core, exchange: Exchange, info: ResourceInfo, definition: CustomKind) -> None:
+async def custom(core: HandlerContext, exchange: HttpExchange, info: ResourceInfo, definition: CustomKind) -> None:
     """Prepares a custom resource request: warns of deprecation and loads the cache. Raises StatusError 404."""
     target = exchange.target
     if target.subresource and info.subresource(target.subresource) is None:
@@ -138,7 +150,7 @@ async def custom(core: Core, exchange: Exchange, info: ResourceInfo, definition:
         await core.feed.prepared(info)
 
 
-async def subresource(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
+async def subresource(core: HandlerContext, exchange: HttpExchange, info: ResourceInfo) -> None:
     target = exchange.target
     if target.subresource == "proxy" or (info.plural, target.subresource) in core.connectors:
         await connect.connect(core, exchange, info)
@@ -147,10 +159,10 @@ async def subresource(core: Core, exchange: Exchange, info: ResourceInfo) -> Non
     if known is None:
         raise errors.path_not_found()
     if (info.plural, target.subresource) in core.answerers and target.verb == "create":
-        await connect.answer(core, exchange, info)
+        await connect.create_virtual_resource(core, exchange, info)
         return
     if target.verb not in known.verbs or not _takes(info, exchange):
-        raise refused(info, target)
+        raise verb_not_allowed(info, target)
     if known.name in _PARTS:
         exchange.has_tables = known.name == "status"
         handler = {"get": get.get, "update": update.update, "patch": patch.patch}[target.verb]
@@ -165,7 +177,7 @@ async def subresource(core: Core, exchange: Exchange, info: ResourceInfo) -> Non
         raise errors.path_not_found()
 
 
-def explained(error: BaseException, target: str) -> StatusError:
+def to_status_error(error: BaseException, target: str) -> StatusError:
     """Converts any exception to the API's Status."""
     if isinstance(error, StatusError):
         return error

@@ -5,18 +5,18 @@ from msgspec.structs import replace
 from apimachinery import Obj, errors, timestamps
 from apimachinery.conditions import is_true
 from apimachinery.fields import Path, invalid
-from apimachinery.patch import managed
+from apimachinery.patch import managed_fields
 from apimachinery.resources import ResourceInfo, SubresourceInfo
 from apimachinery.selectors import from_label_selector
-from apiserver.ports import Operation
+from apiserver.interfaces import Operation
 from apiserver.registry import deletion
 from apiserver.registry.metadata import check_preconditions, put_condition
 from apiserver.registry.objects import MANAGER
-from apiserver.registry.writer import Write, admission_request
-from apiserver.request.exchange import Exchange
+from apiserver.registry.writer import WriteContext, admission_request
+from apiserver.request.exchange import HttpExchange
 from apiserver.verbs import decode
 from apiserver.verbs.binding import SUCCESS
-from apiserver.verbs.core import Core, write_of
+from apiserver.verbs.handler_context import HandlerContext, write_of
 from kinds.resources import require
 
 #: How often an eviction is attempted if the pod changes concurrently.
@@ -29,11 +29,11 @@ _REFUSED = "Cannot evict pod as it would violate the pod's disruption budget."
 _NOT_NOW = "The disruption budget {} does not allow evicting pods currently"
 
 
-async def evict(core: Core, exchange: Exchange, info: ResourceInfo, known: SubresourceInfo) -> None:
+async def evict(core: HandlerContext, exchange: HttpExchange, info: ResourceInfo, known: SubresourceInfo) -> None:
     exchange.choose(tables=False)
     write = write_of(exchange)
     body = await decode.read_object(exchange, decode.as_resource(core.catalog, known.api_version, known.kind))
-    decode.settle_names(exchange, info, body)
+    decode.match_url_names(exchange, info, body)
     target, admission = exchange.target, core.writer.admission
     request = admission_request(Operation.CREATE, info, "eviction", body, None, write)
     request.name, request.kind = target.name, ("policy", "v1", "Eviction")
@@ -50,7 +50,7 @@ async def evict(core: Core, exchange: Exchange, info: ResourceInfo, known: Subre
 
 
 async def remove(
-    core: Core, info: ResourceInfo, namespace: str, name: str, given: deletion.Options, write: Write
+    core: HandlerContext, info: ResourceInfo, namespace: str, name: str, given: deletion.Options, write: WriteContext
 ) -> None:
     """Deletes a pod if its PodDisruptionBudget allows it.
 
@@ -65,7 +65,7 @@ async def remove(
         pod, options = entry.shared(), given
         phase = (pod.get("status") or {}).get("phase")
         disrupts = phase not in ("Succeeded", "Failed", "Pending") and not pod["metadata"].get("deletionTimestamp")
-        lenient = await _ask_budget(core, pod, write) if disrupts else ""
+        lenient = await _check_budget(core, pod, write) if disrupts else ""
         if lenient or (not disrupts and phase == "Pending" and given.resource_version is None):
             options = replace(given, resource_version=pod["metadata"]["resourceVersion"])
         try:
@@ -83,10 +83,10 @@ async def remove(
                 raise
 
 
-def _check_options(given: Obj, write: Write, name: str) -> None:
+def _check_options(given: Obj, write: WriteContext, name: str) -> None:
     """Raises StatusError if the body asks for a dry run of another kind than the query, or for what only DELETE can."""
-    if given.get(deletion.UNREAD):
-        place = Path("deleteOptions").child(deletion.UNREAD)
+    if given.get(deletion.UNSAFE_DELETE_OPTION):
+        place = Path("deleteOptions").child(deletion.UNSAFE_DELETE_OPTION)
         found = invalid(place, True, "can not be set for pod eviction, try after removing the option")
         raise errors.invalid("policy", "Eviction", name, [found])
     query_dry_run = write.options.get("dryRun") or []
@@ -97,7 +97,7 @@ def _check_options(given: Obj, write: Write, name: str) -> None:
     write.dry_run = bool(wanted)
 
 
-async def _ask_budget(core: Core, pod: Obj, write: Write) -> str:
+async def _check_budget(core: HandlerContext, pod: Obj, write: WriteContext) -> str:
     """Uses up one allowed disruption of the pod's budget, if it has one. Raises StatusError if the budget forbids it.
 
     Returns the budget's name if it lets the pod go because it is not ready, and counts no disruption.
@@ -123,15 +123,15 @@ async def _ask_budget(core: Core, pod: Obj, write: Write) -> str:
     now = timestamps.format(core.clock.now())
 
     async def take(current: Obj) -> Obj:
-        return taken(current, metadata["name"], now)
+        return decrement_budget(current, metadata["name"], now)
 
-    internal = Write(write.user, write.dry_run, admit=False, raw=True)
-    internal.manage = lambda info, new, old, part: managed.update(info, old, new, MANAGER, now, part)
+    internal = WriteContext(write.user, write.dry_run, admit=False, raw=True)
+    internal.manage = lambda info, new, old, part: managed_fields.update(info, old, new, MANAGER, now, part)
     await core.writer.update(info, metadata["namespace"], budget["metadata"]["name"], take, internal, "status")
     return ""
 
 
-def taken(budget: Obj, pod: str, now: str) -> Obj:
+def decrement_budget(budget: Obj, pod: str, now: str) -> Obj:
     """Decrements a PodDisruptionBudget's disruptionsAllowed and returns it. Raises StatusError 429 if none is left."""
     name, status = budget["metadata"]["name"], budget.setdefault("status", {})
     if (status.get("observedGeneration") or 0) < (budget["metadata"].get("generation") or 0):
@@ -145,7 +145,7 @@ def taken(budget: Obj, pod: str, now: str) -> Obj:
         error.details = {**(error.details or {}), "causes": _causes(f"{_NOT_NOW.format(name)}: {cause}")}
         raise error
     if allowed == 0:
-        raise refusal(_reason(name, status))
+        raise budget_violation(_reason(name, status))
     status["disruptionsAllowed"] = allowed - 1
     disrupted[pod] = now
     if allowed == 1:
@@ -170,10 +170,10 @@ def _reason(name: str, status: Obj) -> str:
 
 
 def _busy(name: str) -> errors.StatusError:
-    return refusal(f"The disruption budget {name} is still being processed by the server.", 10)
+    return budget_violation(f"The disruption budget {name} is still being processed by the server.", 10)
 
 
-def refusal(cause: str, retry_after: int = 0) -> errors.StatusError:
+def budget_violation(cause: str, retry_after: int = 0) -> errors.StatusError:
     details: Obj = {"causes": _causes(cause)}
     if retry_after:
         details["retryAfterSeconds"] = retry_after
@@ -184,7 +184,9 @@ def _causes(message: str) -> list[Obj]:
     return [{"reason": "DisruptionBudget", "message": message}]
 
 
-async def _mark(core: Core, info: ResourceInfo, pod: Obj, options: deletion.Options, write: Write) -> int:
+async def _mark(
+    core: HandlerContext, info: ResourceInfo, pod: Obj, options: deletion.Options, write: WriteContext
+) -> int:
     """Writes the reason into the pod's status; returns its new revision. Raises StatusError 409 for another pod."""
     metadata = pod["metadata"]
     now = timestamps.format(core.clock.now())
@@ -195,6 +197,6 @@ async def _mark(core: Core, info: ResourceInfo, pod: Obj, options: deletion.Opti
         put_condition(current, {"type": "DisruptionTarget", "status": "True", "lastProbeTime": None, **why}, now)
         return current
 
-    internal = Write(write.user, write.dry_run, admit=False, raw=True)
+    internal = WriteContext(write.user, write.dry_run, admit=False, raw=True)
     written = await core.writer.update(info, metadata["namespace"], metadata["name"], change, internal, "status")
     return written.entry.revision

@@ -2,19 +2,19 @@
 
 from apimachinery import errors
 from apimachinery.resources import ResourceInfo
-from apiserver.request.exchange import Exchange
-from apiserver.request.queries import revision_of
-from apiserver.storage.cache import CacheEntry
-from apiserver.verbs.core import Core
+from apiserver.request.exchange import HttpExchange
+from apiserver.request.query_parameters import revision_of
+from apiserver.storage.watch_cache import CacheEntry
+from apiserver.verbs.handler_context import HandlerContext
 
 
-async def get(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
+async def get(core: HandlerContext, exchange: HttpExchange, info: ResourceInfo) -> None:
     exchange.choose()
     entry = await read(core, exchange, info)
     await exchange.answer_json(200, core.rendered(exchange, info, entry))
 
 
-async def read(core: Core, exchange: Exchange, info: ResourceInfo) -> CacheEntry:
+async def read(core: HandlerContext, exchange: HttpExchange, info: ResourceInfo) -> CacheEntry:
     """The object that the URL names, as fresh as the query demands. Raises StatusError 404."""
     target = exchange.target
     revision = revision_of(exchange, is_list=info.strategy.expires)  # upstream reads Events from etcd, too

@@ -4,19 +4,19 @@ from functools import partial
 
 from apimachinery import errors, protobuf
 from apimachinery.resources import ResourceInfo
-from apiserver.request.exchange import Exchange
-from apiserver.request.head import JSON, PROTOBUF, YAML
-from apiserver.request.queries import list_options
-from apiserver.storage.listing import ListQuery, Page, parse_token
-from apiserver.verbs.core import Core, selection
+from apiserver.request.exchange import HttpExchange
+from apiserver.request.query_parameters import list_options
+from apiserver.request.request_info import JSON, PROTOBUF, YAML
+from apiserver.storage.listing import ListPage, ListQuery, parse_token
+from apiserver.verbs.handler_context import HandlerContext, selection
 
 
-async def list_objects(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
+async def list_objects(core: HandlerContext, exchange: HttpExchange, info: ResourceInfo) -> None:
     exchange.choose(listed=True)
-    await answer_page(core, exchange, info, await read_page(core, exchange, info))
+    await send_page(core, exchange, info, await read_page(core, exchange, info))
 
 
-async def answer_page(core: Core, exchange: Exchange, info: ResourceInfo, page: Page) -> None:
+async def send_page(core: HandlerContext, exchange: HttpExchange, info: ResourceInfo, page: ListPage) -> None:
     if exchange.representation.transform == "PartialObjectMetadata":
         raise errors.StatusError(406, "NotAcceptable", "this is a list: ask for PartialObjectMetadataList")
     renderer = core.renderer(exchange, info)
@@ -30,7 +30,7 @@ async def answer_page(core: Core, exchange: Exchange, info: ResourceInfo, page: 
     await exchange.answer(200, data, PROTOBUF)
 
 
-async def read_page(core: Core, exchange: Exchange, info: ResourceInfo) -> Page:
+async def read_page(core: HandlerContext, exchange: HttpExchange, info: ResourceInfo) -> ListPage:
     """Returns the page of objects that the ListOptions select. Raises StatusError 400 or 422 for invalid options."""
     cache = core.feed.cache(info)
     select = partial(selection, exchange, info, cache.indexer)

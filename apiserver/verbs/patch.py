@@ -7,16 +7,16 @@ from typing import Any
 from msgspec import Struct
 
 from apimachinery import Obj, errors, fields
-from apimachinery.decode import unreadable_kind
+from apimachinery.decode import type_meta_error
 from apimachinery.errors import StatusError
 from apimachinery.fields import Path, quote
 from apimachinery.gvk import split_api_version
-from apimachinery.patch import json_patch, merge_patch, result, strategic
+from apimachinery.patch import decode_patched, json_patch, merge_patch, strategic
 from apimachinery.resources import ResourceInfo
 from apiserver.request import body
-from apiserver.request.exchange import Exchange
-from apiserver.verbs import decode, managed
-from apiserver.verbs.core import Core, field_validation, may, write_of
+from apiserver.request.exchange import HttpExchange
+from apiserver.verbs import decode, managed_fields
+from apiserver.verbs.handler_context import HandlerContext, field_validation, require_permission, write_of
 
 Merge = Callable[[Obj], Any]
 JSON_PATCH, MERGE = "application/json-patch+json", "application/merge-patch+json"
@@ -24,7 +24,7 @@ STRATEGIC = "application/strategic-merge-patch+json"
 APPLY = "application/apply-patch+yaml"
 
 
-async def patch(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
+async def patch(core: HandlerContext, exchange: HttpExchange, info: ResourceInfo) -> None:
     exchange.choose()
     target = exchange.target
     media = body.media_type(exchange, "")
@@ -42,27 +42,29 @@ async def patch(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
     data = await body.read(exchange)
     write.size, write.patched = len(data), True
     if media == APPLY:
-        change = await managed.applier(exchange, info, data, mode, core.clock)
+        change = await managed_fields.applier(exchange, info, data, mode, core.clock)
     else:
         exchange.note_patch(data)
-        merge, mark = merger(media, data, info), len(exchange.warnings)
+        merge, mark = parse_patch(media, data, info), len(exchange.warnings)
 
         async def change(old: Obj) -> Obj:
             del exchange.warnings[mark:]  # warnings of an earlier attempt
             obj = patched(exchange, info, merge, old, mode)
-            decode.settle_names(exchange, info, obj, target.name)
+            decode.match_url_names(exchange, info, obj, target.name)
             if target.subresource in ("", "status"):
                 decode.require_version(info, obj)
             return obj
 
-        write.manage = managed.recorder(exchange, core.clock)
-    create = partial(may, core, exchange, "create") if media == APPLY and not target.subresource else None
+        write.manage = managed_fields.recorder(exchange, core.clock)
+    create = (
+        partial(require_permission, core, exchange, "create") if media == APPLY and not target.subresource else None
+    )
     written = await core.writer.update(info, target.namespace, target.name, change, write, target.subresource, create)
     await write.turn
     await exchange.answer_json(201 if written.created else 200, core.rendered(exchange, info, written.entry))
 
 
-class Merger(Struct, frozen=True):
+class ParsedPatch(Struct, frozen=True):
     """A parsed patch: the function that applies it, its duplicate fields, and what error messages quote."""
 
     run: Merge
@@ -72,21 +74,23 @@ class Merger(Struct, frozen=True):
     may_change_kind: bool = True
 
 
-def patched(exchange: Exchange, info: ResourceInfo, merge: Merger, old: Obj, mode: str) -> Obj:
+def patched(exchange: HttpExchange, info: ResourceInfo, merge: ParsedPatch, old: Obj, mode: str) -> Obj:
     """The patched object, with types checked and unknown fields removed. Raises StatusError 422."""
     patched_obj = merge.run(old)
     if isinstance(patched_obj, dict) and merge.may_change_kind:
         check(info, patched_obj, old["metadata"]["name"], exchange.warnings, mode)
-    decoded = result.retyped(
+    decoded = decode_patched.retyped(
         info, patched_obj, lambda: merge.quoted(patched_obj), old, strategic=not merge.may_change_kind
     )
     decoded.unknown[:0] = merge.duplicates
     if mode == "Strict" and decoded.findings:
-        raise result.refused(merge.quoted(patched_obj), f"strict decoding error: {', '.join(decoded.findings)}")
+        raise decode_patched.invalid_patch_error(
+            merge.quoted(patched_obj), f"strict decoding error: {', '.join(decoded.findings)}"
+        )
     return decode.accept(exchange, info, decoded, mode)
 
 
-def merger(media: str, data: bytes, info: Any) -> Merger:
+def parse_patch(media: str, data: bytes, info: Any) -> ParsedPatch:
     """Parses the patch in a body. Raises StatusError 400, as does applying it.
 
     Errors quote the patched object for a JSON or merge patch, and the patch itself for a strategic one.
@@ -100,10 +104,10 @@ def merger(media: str, data: bytes, info: Any) -> Merger:
             except json_patch.PatchError as error:
                 raise error.status() from None
 
-        return Merger(run, duplicates, lambda made: made)
+        return ParsedPatch(run, duplicates, lambda made: made)
     if media == MERGE:
         parsed, duplicates = merge_patch.decode(data)
-        return Merger(lambda old: merge_patch.apply(old, parsed), duplicates, lambda made: made)
+        return ParsedPatch(lambda old: merge_patch.apply(old, parsed), duplicates, lambda made: made)
     change, duplicates = strategic.decode(data)
 
     def merge(old: Obj) -> Any:  # a strategic patch cannot change the kind
@@ -111,7 +115,7 @@ def merger(media: str, data: bytes, info: Any) -> Merger:
         right = {"apiVersion": info.api_version, "kind": info.kind}
         return {**made, **{name: value for name, value in right.items() if isinstance(made.get(name), str | None)}}
 
-    return Merger(merge, duplicates, lambda _: change, may_change_kind=False)
+    return ParsedPatch(merge, duplicates, lambda _: change, may_change_kind=False)
 
 
 def check(info: ResourceInfo, made: Obj, name: str, warnings: list[str], mode: str) -> None:
@@ -119,8 +123,8 @@ def check(info: ResourceInfo, made: Obj, name: str, warnings: list[str], mode: s
 
     For a built-in kind, missing fields are filled in. `mode` is the request's fieldValidation.
     """
-    if problem := unreadable_kind(made):
-        raise result.refused(made, problem)
+    if problem := type_meta_error(made):
+        raise decode_patched.invalid_patch_error(made, problem)
     api_version, kind = made.get("apiVersion") or "", made.get("kind") or ""
     if (api_version, kind) == (info.api_version, info.kind):
         return
@@ -129,15 +133,17 @@ def check(info: ResourceInfo, made: Obj, name: str, warnings: list[str], mode: s
     if not api_version:
         if kind and kind != info.kind:
             internal = f"the internal version of group {quote(info.group)}"
-            raise result.refused(made, f"no kind {quote(kind)} is registered for {internal}")
+            raise decode_patched.invalid_patch_error(made, f"no kind {quote(kind)} is registered for {internal}")
         # Upstream's internal version has no names for fields: every field is unknown, also the object's name.
         unknown = [f"unknown field {quote(one)}" for one in sorted(made) if one not in ("apiVersion", "kind")]
         if mode == "Strict":
-            raise result.refused(made, f"strict decoding error: {', '.join(unknown)}")
+            raise decode_patched.invalid_patch_error(made, f"strict decoding error: {', '.join(unknown)}")
         warnings += unknown if mode == "Warn" else []
         decode.require_name({"metadata": {}}, name)
     if (api_version, kind or info.kind) != (info.api_version, info.kind):
-        raise result.refused(made, f"no kind {quote(kind)} is registered for version {quote(api_version)}")
+        raise decode_patched.invalid_patch_error(
+            made, f"no kind {quote(kind)} is registered for version {quote(api_version)}"
+        )
     made["kind"] = info.kind
 
 
@@ -145,11 +151,11 @@ def _custom(info: ResourceInfo, made: Obj, api_version: str, kind: str, name: st
     if not api_version:
         return errors.bad_request("Object 'apiVersion' is missing in 'object has no apiVersion field'")
     if not kind:
-        return result.refused(made, f"Object 'Kind' is missing in '{fields.to_json(made)}'")
+        return decode_patched.invalid_patch_error(made, f"Object 'Kind' is missing in '{fields.to_json(made)}'")
     try:
         group, _ = split_api_version(api_version)
     except ValueError as error:
-        return result.refused(made, str(error))
+        return decode_patched.invalid_patch_error(made, str(error))
     found = [
         fields.invalid(Path(field), actual, f"must be {wanted}")
         for field, actual, wanted in (("apiVersion", api_version, info.api_version), ("kind", kind, info.kind))

@@ -13,13 +13,13 @@ from apimachinery.resources import ResourceInfo
 from apimachinery.schema import type_of
 from apiserver.registry import versions
 from apiserver.registry.versions import is_cached_version
-from apiserver.request.head import JSON, PROTOBUF, Representation
+from apiserver.request.request_info import JSON, PROTOBUF, Representation
 from apiserver.storage import encoding
-from apiserver.storage.cache import CacheEntry, Shown
-from apiserver.storage.encoding import Summary
-from apiserver.storage.listing import Page
+from apiserver.storage.encoding import IndexedFields
+from apiserver.storage.listing import ListPage
+from apiserver.storage.watch_cache import CacheEntry, Projection
 from component_base.clock import Clock
-from component_base.turns import next_turn
+from component_base.time_slicing import next_time_slice
 from kinds import table
 
 #: Entries are rendered in batches, and other requests run in between: a batch takes about a millisecond if each entry
@@ -43,7 +43,12 @@ class Renderer:
     """Renders objects of one resource in one representation. Stateless, so that watches can share its output."""
 
     def __init__(
-        self, info: ResourceInfo, shape: Representation, include_object: str, clock: Clock, shown: Shown | None = None
+        self,
+        info: ResourceInfo,
+        shape: Representation,
+        include_object: str,
+        clock: Clock,
+        shown: Projection | None = None,
     ) -> None:
         self.shown = shown
         self._info = info
@@ -74,7 +79,7 @@ class Renderer:
             return entry.part(self.shown)
         return entry.data if self._as_cached else versions.served(self._info, entry)
 
-    def list_parts(self, page: Page) -> tuple[Iterator[bytes], int | None]:
+    def list_parts(self, page: ListPage) -> tuple[Iterator[bytes], int | None]:
         """The list as JSON in pieces, each made quickly, and their total length if it is known."""
         if self._shape.transform == "Table" and (order := self._info.strategy.row_order) is not None:
             page = replace(page, entries=sorted(page.entries, key=lambda entry: order(entry.peek())))
@@ -93,7 +98,7 @@ class Renderer:
         items = map(self.native, entries)
         return b",".join(items if self._info.custom is not None else map(encoding.untyped, items))
 
-    def _list_form(self, page: Page) -> tuple[Obj, bytes, RenderItems | None]:
+    def _list_form(self, page: ListPage) -> tuple[Obj, bytes, RenderItems | None]:
         """The list's own fields, the name of the field for items, and what renders them (None: as they are stored)."""
         metadata: Obj = {"resourceVersion": str(page.revision)}
         if page.token is not None:
@@ -112,13 +117,13 @@ class Renderer:
         head = {"kind": self._info.list_kind, "apiVersion": self._info.api_version, "metadata": metadata}
         return head, b"items", None if self._as_cached else self._joined
 
-    async def protobuf_list(self, page: Page) -> bytes:
+    async def protobuf_list(self, page: ListPage) -> bytes:
         """Encodes a list page as protobuf. Raises WireError for kinds that have no protobuf form."""
         items: list[bytes] = []
         render = self._partial_json if self._shape.transform else self.native
         for batch in batches(page.entries):
             items += [protobuf.encode_message(orjson.loads(render(entry))) for entry in batch]
-            await next_turn()
+            await next_time_slice()
         head, _, _ = self._list_form(page)
         return protobuf.encode_list(head["apiVersion"], head["kind"], head["metadata"], items)
 
@@ -233,5 +238,5 @@ def virtual(obj: Obj) -> CacheEntry:
     """Wraps an object that is not stored, so that it can be rendered."""
     metadata = obj["metadata"]
     name = metadata.get("name", "")
-    summary = Summary(metadata.get("namespace", ""), name, {}, {})
+    summary = IndexedFields(metadata.get("namespace", ""), name, {}, {})
     return CacheEntry(name, orjson.dumps(obj), int(metadata.get("resourceVersion") or 0), summary)

@@ -11,13 +11,13 @@ from apimachinery.fields import Path, invalid, quote
 from apimachinery.patch import scale_fields
 from apimachinery.resources import ResourceInfo
 from apimachinery.selectors import from_label_selector, from_labels
-from apiserver.registry.metadata import check_preconditions, keep_owners_once
-from apiserver.registry.writer import SeenAs, Write
+from apiserver.registry.metadata import check_preconditions, dedupe_owner_references
+from apiserver.registry.writer import SubresourceView, WriteContext
 from apiserver.request import body
-from apiserver.request.exchange import Exchange
-from apiserver.verbs import decode, managed, patch
-from apiserver.verbs.core import Core, field_validation, write_of
+from apiserver.request.exchange import HttpExchange
+from apiserver.verbs import decode, managed_fields, patch
 from apiserver.verbs.get import read
+from apiserver.verbs.handler_context import HandlerContext, field_validation, write_of
 from apiserver.verbs.render import virtual
 from kinds.core.namespace import standard_finalizer
 from kinds.parts.metadata import METADATA, object_meta
@@ -26,7 +26,7 @@ _PATCHES = (patch.JSON_PATCH, patch.MERGE, patch.STRATEGIC, patch.APPLY)
 _META = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")
 
 
-async def handle(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
+async def handle(core: HandlerContext, exchange: HttpExchange, info: ResourceInfo) -> None:
     exchange.choose()
     # Scale as if it were a resource of its own, in a namespace or not as the scaled one.
     kind = dataclasses.replace(decode.as_resource(core.catalog, "autoscaling/v1", "Scale"), namespaced=info.namespaced)
@@ -44,7 +44,7 @@ async def handle(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
         case "update":
             write = write_of(exchange)
             wanted = await decode.read_object(exchange, kind)
-            decode.settle_names(exchange, kind, wanted, exchange.target.name)
+            decode.match_url_names(exchange, kind, wanted, exchange.target.name)
 
             def replaced(live: Obj) -> Obj:
                 check_preconditions(info, live["metadata"], wanted["metadata"].get("uid") or None)
@@ -57,51 +57,51 @@ async def handle(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
                 raise errors.no_such_patch() if info.custom is None else errors.unsupported_media_type(_PATCHES)
             write, mode = write_of(exchange), field_validation(exchange)
             if media == patch.APPLY:
-                apply = await managed.applier(exchange, kind, await body.read(exchange), mode, core.clock)
+                apply = await managed_fields.applier(exchange, kind, await body.read(exchange), mode, core.clock)
                 await _write(core, exchange, info, kind, write, apply, is_applied=True)
                 return
-            merge = patch.merger(media, await body.read(exchange), kind)
+            merge = patch.parse_patch(media, await body.read(exchange), kind)
 
             def patched(live: Obj) -> Obj:
                 scale = patch.patched(exchange, kind, merge, live, mode)
-                decode.settle_names(exchange, kind, scale, exchange.target.name)
+                decode.match_url_names(exchange, kind, scale, exchange.target.name)
                 return scale
 
             await _write(core, exchange, info, kind, write, patched)
 
 
 async def _write(
-    core: Core,
-    exchange: Exchange,
+    core: HandlerContext,
+    exchange: HttpExchange,
     info: ResourceInfo,
     kind: ResourceInfo,
-    write: Write,
+    write: WriteContext,
     wanted: Any,
     is_applied: bool = False,
 ) -> None:
     """`wanted`: present Scale -> new one. Who owns the number is decided for the Scale, then copied to the object."""
-    target, record = exchange.target, managed.recorder(exchange, core.clock)
+    target, record = exchange.target, managed_fields.recorder(exchange, core.clock)
 
     async def change(old: Obj) -> Obj:
         live = scale_of(info, old)
-        live["metadata"]["managedFields"] = scale_fields.seen(info, old)
+        live["metadata"]["managedFields"] = scale_fields.to_subresource(info, old)
         result = wanted(deepcopy(live))
         scale = await result if inspect.isawaitable(result) else result
         if not is_applied:
             record(kind, scale, live, "scale")
-        keep_owners_once(scale, exchange.warnings, admitted=True)
+        dedupe_owner_references(scale, exchange.warnings, admitted=True)
         replicas = (scale.get("spec") or {}).get("replicas") or 0
         check(info, old, scale, replicas)
         set_replicas(info, old, replicas)
         if scale["metadata"].get("resourceVersion"):
             old["metadata"]["resourceVersion"] = scale["metadata"]["resourceVersion"]
-        scale_fields.taken_over(info, old, scale["metadata"].get("managedFields") or [])
+        scale_fields.to_parent(info, old, scale["metadata"].get("managedFields") or [])
         return old
 
     def take(scale: Obj, obj: Obj) -> None:
         set_replicas(info, obj, (scale.get("spec") or {}).get("replicas") or 0)
 
-    write.seen_as = SeenAs("scale", ("autoscaling", "v1", "Scale"), functools.partial(scale_of, info), take)
+    write.seen_as = SubresourceView("scale", ("autoscaling", "v1", "Scale"), functools.partial(scale_of, info), take)
     written = await core.writer.update(info, target.namespace, target.name, change, write)
     exchange.check_single()
     await exchange.answer_object(200, scale_of(info, written.entry.shared()))

@@ -6,19 +6,19 @@ import orjson
 
 from apimachinery import Obj
 from apimachinery.resources import ResourceInfo
-from apiserver.request.exchange import Exchange
-from apiserver.verbs import decode, managed
-from apiserver.verbs.core import Core, may, write_of
+from apiserver.request.exchange import HttpExchange
+from apiserver.verbs import decode, managed_fields
+from apiserver.verbs.handler_context import HandlerContext, require_permission, write_of
 
 
-async def update(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
+async def update(core: HandlerContext, exchange: HttpExchange, info: ResourceInfo) -> None:
     """Handles PUT of an object, or of a subresource such as status whose body is the whole object."""
     exchange.choose()
     target = exchange.target
     write = write_of(exchange)
     await write.turn
     body = await decode.read_object(exchange, info)
-    decode.settle_names(exchange, info, body, target.name)
+    decode.match_url_names(exchange, info, body, target.name)
     unused, text = [body], orjson.dumps(body)
 
     async def change(old: Obj) -> Obj:
@@ -30,9 +30,9 @@ async def update(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
         return body
 
     write.size, write.replaces = exchange.body_size, True
-    write.manage = managed.recorder(exchange, core.clock)
+    write.manage = managed_fields.recorder(exchange, core.clock)
     creates = info.strategy.created_by_put and not target.subresource
-    create = partial(may, core, exchange, "create") if creates else None
+    create = partial(require_permission, core, exchange, "create") if creates else None
     written = await core.writer.update(info, target.namespace, target.name, change, write, target.subresource, create)
     await write.turn
     await exchange.answer_json(201 if written.created else 200, core.rendered(exchange, info, written.entry))

@@ -8,15 +8,15 @@ from functools import partial
 
 from apimachinery import errors, protobuf
 from apimachinery.resources import ResourceInfo
-from apiserver.messages import MessageAnswer, frames, lines, wants_messages
-from apiserver.openapi.whole import Growing
-from apiserver.request.exchange import COMPRESSED, Exchange
-from apiserver.request.head import JSON, PROTOBUF
-from apiserver.request.queries import list_options
-from apiserver.storage.cache import CacheEntry, Change, ResourceCache
+from apiserver.openapi.v2_document import GzipStream
+from apiserver.request.exchange import COMPRESSED, HttpExchange
+from apiserver.request.query_parameters import list_options
+from apiserver.request.request_info import JSON, PROTOBUF
+from apiserver.storage.watch_cache import CacheEntry, Change, ResourceCache
 from apiserver.storage.watchers import Watcher, WatchGroup
-from apiserver.verbs.core import Core, selection
+from apiserver.verbs.handler_context import HandlerContext, selection
 from apiserver.verbs.render import Renderer, batches
+from apiserver.websocket_response import WebSocketResponse, frames, is_websocket_request, lines
 from component_base.tasks import spawn
 
 BOOKMARK_SECONDS = 60.0
@@ -28,7 +28,7 @@ CHUNK_BYTES = 256 * 1024
 STALL_SECONDS = 60.0
 
 
-async def watch(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
+async def watch(core: HandlerContext, exchange: HttpExchange, info: ResourceInfo) -> None:
     shape = exchange.choose(watch=True, listed=True)
     cache, hub = core.feed.cache(info), core.feed.hub(info)
     select = partial(selection, exchange, info, cache.indexer)
@@ -46,11 +46,11 @@ async def watch(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
     # A negative one ends the watch at once.
     timeout = max(0.0, float(options.timeout or core.min_request_timeout * (1.0 + core.rng.random())))
     media_type = protobuf.WATCH_MEDIA_TYPE if shape.media_type == PROTOBUF else shape.media_type
-    packed = Growing() if options.initial and options.bookmarks and exchange.takes_gzip else None
-    if wants_messages(exchange.scope):
+    packed = GzipStream() if options.initial and options.bookmarks and exchange.takes_gzip else None
+    if is_websocket_request(exchange.scope):
         packed = None
-        websocket = MessageAnswer(exchange.scope, split=frames if shape.media_type == PROTOBUF else lines)
-        exchange.answer_through(websocket.send, websocket.receive)
+        websocket = WebSocketResponse(exchange.scope, split=frames if shape.media_type == PROTOBUF else lines)
+        exchange.respond_through(websocket.send, websocket.receive)
     entries: Iterable[CacheEntry] = ()
     cache.check_readable()
     # respond at once, however long that revision takes to arrive
@@ -89,7 +89,7 @@ async def watch(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
         hub.leave(view, watcher)
 
 
-async def begin(exchange: Exchange, media_type: str, is_packed: bool = False) -> None:
+async def begin(exchange: HttpExchange, media_type: str, is_packed: bool = False) -> None:
     """Sends the watch response's headers, unless they were already sent."""
     if not exchange.started:
         await exchange.begin(200, exchange.head(media_type, COMPRESSED if is_packed else ()))
@@ -97,7 +97,7 @@ async def begin(exchange: Exchange, media_type: str, is_packed: bool = False) ->
 
 
 async def changes_since(
-    core: Core, info: ResourceInfo, cache: ResourceCache, revision: int | None, initial: bool
+    core: HandlerContext, info: ResourceInfo, cache: ResourceCache, revision: int | None, initial: bool
 ) -> list[Change]:
     """Waits until the cache has reached `revision`, and returns the changes since then.
 
@@ -126,15 +126,15 @@ async def changes_since(
 class WatchStream:
     """Streams a watch's events and bookmarks until the client disconnects, it times out, or it is closed."""
 
-    core: Core
-    exchange: Exchange
+    core: HandlerContext
+    exchange: HttpExchange
     cache: ResourceCache
     watcher: Watcher
     renderer: Renderer
     seconds: float
     bookmarks: bool
     after: int = 0
-    packed: Growing | None = None
+    packed: GzipStream | None = None
     end: float = field(init=False)
 
     def __post_init__(self) -> None:

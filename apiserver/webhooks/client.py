@@ -20,25 +20,25 @@ import orjson
 
 from apimachinery import Obj, errors
 from apimachinery.errors import StatusError
-from apiserver.webhooks.services import DEADLINE, Address, ServiceResolver, describe
+from apiserver.webhooks.service_resolver import DEADLINE, Address, ServiceResolver, describe
 from component_base import server_trust
 from component_base.late_httpx import httpx
 from component_base.size_limits import TooLarge, chunks_of, read_limited
-from kubeclient.connections import Connections, target
+from kubeclient.connection_pool import ConnectionPool, target
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 
 if TYPE_CHECKING:
-    from apiserver.webhooks.callers import Callers
+    from apiserver.webhooks.credentials import WebhookCredentials
 
 #: An object has 3 MiB at most. Larger responses are patches that replace a whole object, in base64, and lists of
 #: converted objects.
-MAX_ANSWER_BYTES = 64 * 1024 * 1024
+MAX_RESPONSE_BYTES = 64 * 1024 * 1024
 #: The number of servers to which connections are kept.
 MAX_SERVERS = 64
 IDLE_CONNECTIONS = 32
 #: Callers have their own limit, of 30 s at most.
 CONNECT_SECONDS = 60.0
-MOST_TRIES = 11
+MAX_ATTEMPTS = 11
 _HEADERS = {
     "Content-Type": "application/json",
     "Accept": "application/json, */*",
@@ -51,7 +51,7 @@ class WebhookError(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Hook:
+class WebhookEndpoint:
     """Address of a webhook: the `url` as configured, or made from `service`, which is None for a plain URL."""
 
     url: str
@@ -66,7 +66,7 @@ class Hook:
         return urlsplit(self.url).hostname or ""
 
 
-def hook_of(client_config: Obj) -> Hook:
+def parse_client_config(client_config: Obj) -> WebhookEndpoint:
     """Parses the `clientConfig` of webhook configurations and CustomResourceDefinitions. Raises WebhookError."""
     try:
         authority = base64.b64decode(client_config.get("caBundle") or "", validate=True)
@@ -74,11 +74,11 @@ def hook_of(client_config: Obj) -> Hook:
         raise WebhookError("unable to load root certificates: the caBundle is not base64") from None
     service = client_config.get("service")
     if not service:
-        return Hook(str(client_config.get("url") or ""), None, authority)
+        return WebhookEndpoint(str(client_config.get("url") or ""), None, authority)
     namespace, name, port = service["namespace"], service["name"], int(service.get("port") or 443)
     path = str(service.get("path") or "/")
     path = path if path.startswith("/") else f"/{path}"
-    return Hook(f"https://{name}.{namespace}.svc:{port}{path}", (namespace, name, port), authority)
+    return WebhookEndpoint(f"https://{name}.{namespace}.svc:{port}{path}", (namespace, name, port), authority)
 
 
 class WebhookClient:
@@ -86,10 +86,15 @@ class WebhookClient:
 
     def __init__(self, services: ServiceResolver) -> None:
         self._services = services
-        self._connections: OrderedDict[tuple[bytes, str, Address, KubeConfig | None], Connections] = OrderedDict()
+        self._connections: OrderedDict[tuple[bytes, str, Address, KubeConfig | None], ConnectionPool] = OrderedDict()
 
     async def call(
-        self, hook: Hook, body: Obj, timeout: float, limit: int = MAX_ANSWER_BYTES, callers: Callers | None = None
+        self,
+        hook: WebhookEndpoint,
+        body: Obj,
+        timeout: float,
+        limit: int = MAX_RESPONSE_BYTES,
+        callers: WebhookCredentials | None = None,
     ) -> Obj:
         """POSTs `body` to a webhook and returns the JSON response. `callers` supplies client credentials, if any.
 
@@ -109,7 +114,7 @@ class WebhookClient:
         try:
             async with asyncio.timeout(timeout):
                 connections = await self._to(hook, address, user)
-                for _ in range(MOST_TRIES):
+                for _ in range(MAX_ATTEMPTS):
                     status, data, location, pause = await _post(connections, url, headers, orjson.dumps(body), limit)
                     if status in (307, 308) and _server(moved := urljoin(url, location)) == _server(url):
                         url = moved  # FastAPI and Flask ask for the slash at the end that the cleaning has removed
@@ -137,7 +142,7 @@ class WebhookClient:
         for one in self._connections.values():
             await one.close()
 
-    def _address(self, hook: Hook, url: str) -> Address:
+    def _address(self, hook: WebhookEndpoint, url: str) -> Address:
         if hook.service is not None:
             try:
                 return self._services.resolve(*hook.service)
@@ -148,7 +153,7 @@ class WebhookClient:
             raise WebhookError(f'Post "{url}": the URL of a webhook must be https://host[:port]/path')
         return Address(parts.hostname, parts.port or 443)
 
-    async def _to(self, hook: Hook, address: Address, user: KubeConfig | None) -> Connections:
+    async def _to(self, hook: WebhookEndpoint, address: Address, user: KubeConfig | None) -> ConnectionPool:
         key = (hook.authority, origin := urlunsplit((*urlsplit(hook.url)[:2], "", "", "")), address, user)
         if key not in self._connections:
             try:
@@ -157,7 +162,7 @@ class WebhookClient:
             except (ValueError, KubeConfigError) as error:
                 raise WebhookError(f"unable to load root certificates: {error}") from error
             at = address.host, address.port
-            connections = Connections(
+            connections = ConnectionPool(
                 origin, context, idle=IDLE_CONNECTIONS, connect_seconds=lambda: CONNECT_SECONDS, at=at
             )
             self._connections.setdefault(key, connections)
@@ -173,7 +178,7 @@ def _server(url: str) -> tuple[str, str | None, int]:
 
 
 async def _post(
-    connections: Connections, url: str, headers: Mapping[str, str], body: bytes, limit: int
+    connections: ConnectionPool, url: str, headers: Mapping[str, str], body: bytes, limit: int
 ) -> tuple[int, bytes, str, str]:
     """Status, body, Location and Retry-After."""
     parts = urlsplit(url)

@@ -23,10 +23,10 @@ from compare.servers import GATES
 from compare.stories import scheduler
 from component_base.tasks import spawn
 from kinds.resources import find_kind
-from kubeclient.connections import Reply
+from kubeclient.connection_pool import StreamedResponse
 from kubeclient.rest import RestClient
 from solo.clock import ClusterClock
-from solo.players import Players
+from solo.fake_nodes import FakeNodes
 
 log = logging.getLogger(__name__)
 #: For one request, a tenth of a second apart.
@@ -90,7 +90,7 @@ class Scene:
 class PatientClient(RestClient):
     """Tries again if the server is too busy to take a connection, or closes it: a run needs more than a few cores."""
 
-    async def _exchange(self, *request: Any) -> Reply:
+    async def _exchange(self, *request: Any) -> StreamedResponse:
         for _ in range(ATTEMPTS):
             try:
                 return await super()._exchange(*request)
@@ -104,7 +104,7 @@ class Stage:
     def __init__(self, client: RestClient) -> None:
         self.client = client
         self.scenes: defaultdict[str, Scene] = defaultdict(Scene)
-        self.players = Players(client, ClusterClock(asyncio.get_running_loop()), BEAT_SECONDS)
+        self.players = FakeNodes(client, ClusterClock(asyncio.get_running_loop()), BEAT_SECONDS)
 
     async def watch(self) -> None:
         for info in WATCHED.values():

@@ -21,7 +21,7 @@ def server_context(tls: ServerTls) -> ssl.SSLContext:
     return context
 
 
-class FollowingContext:
+class ReloadingTlsContext:
     """Reloads changed certificate files at each handshake of `context`. Existing connections are not affected."""
 
     def __init__(self, tls: ServerTls) -> None:

@@ -104,7 +104,9 @@ class RequestStream:
         return bool(self._call.unsent) or self._connection.is_paused
 
     def copy_socket(self) -> socket.socket | None:
-        """Duplicates the socket for `is_unheard`, on any thread. The connection stays open until the copy is closed."""
+        """Duplicates the socket for `is_peer_unreachable`, on any thread. The connection stays open until the copy is
+        closed.
+        """
         found = self._connection.transport.get_extra_info("socket")
         return None if found is None else found.dup()
 

@@ -67,7 +67,7 @@ def frame(kind: int, flags: int, stream_id: int, payload: bytes = b"") -> bytes:
     return _HEAD.pack(size >> 16, size & 0xFFFF, kind, flags, stream_id) + payload
 
 
-class ConnectionFault(Exception):
+class Http2ProtocolError(Exception):
     """The peer violated the protocol; the connection closes with this code."""
 
     def __init__(self, code: int, text: str) -> None:
@@ -77,7 +77,7 @@ class ConnectionFault(Exception):
 
 def _unpadded(payload: bytes) -> bytes:
     if not payload or payload[0] >= len(payload):
-        raise ConnectionFault(PROTOCOL_ERROR, "more padding than there is room for")
+        raise Http2ProtocolError(PROTOCOL_ERROR, "more padding than there is room for")
     return payload[1 : len(payload) - payload[0]]
 
 
@@ -148,7 +148,7 @@ class Http2Connection(asyncio.Protocol):
 
     def on_compressed(self, stream: Any, message: bytes) -> bytes | None:
         """Decompresses the message; returns None if it rejected the call because of it."""
-        raise ConnectionFault(PROTOCOL_ERROR, "compressed messages were not agreed on")
+        raise Http2ProtocolError(PROTOCOL_ERROR, "compressed messages were not agreed on")
 
     # -- Called by asyncio
 
@@ -191,21 +191,21 @@ class Http2Connection(asyncio.Protocol):
                 if high:
                     size += high << 16
                     if size > _LARGEST_FRAME:
-                        raise ConnectionFault(FRAME_SIZE_ERROR, "a frame is too large")
+                        raise Http2ProtocolError(FRAME_SIZE_ERROR, "a frame is too large")
                 start = position + 9
                 if start + size > end:
                     break
                 position = start + size
                 self._frame(kind, flags, stream_id & 0x7FFFFFFF, buffer[start:position])
-        except ConnectionFault as fault:
+        except Http2ProtocolError as fault:
             self.fail(fault)
             return
         except HeaderError as error:
-            self.fail(ConnectionFault(COMPRESSION_ERROR, str(error)))
+            self.fail(Http2ProtocolError(COMPRESSION_ERROR, str(error)))
             return
         self._buffer = buffer[position:] if position < end else b""
 
-    def fail(self, fault: ConnectionFault) -> None:
+    def fail(self, fault: Http2ProtocolError) -> None:
         log.info("ending an HTTP/2 connection: %s", fault)
         self.go_away(self._last_id, fault.code, str(fault))
         self.close()
@@ -225,9 +225,11 @@ class Http2Connection(asyncio.Protocol):
 
     def _frame(self, kind: int, flags: int, stream_id: int, payload: bytes) -> None:
         if self._block is not None and (kind != CONTINUATION or stream_id != self._block[0]):
-            raise ConnectionFault(PROTOCOL_ERROR, "a header block was interrupted")
+            raise Http2ProtocolError(PROTOCOL_ERROR, "a header block was interrupted")
         if kind <= CONTINUATION and kind != WINDOW_UPDATE and (kind in (SETTINGS, PING, GOAWAY)) != (stream_id == 0):
-            raise ConnectionFault(PROTOCOL_ERROR, "a frame for the connection names a stream, or the other way round")
+            raise Http2ProtocolError(
+                PROTOCOL_ERROR, "a frame for the connection names a stream, or the other way round"
+            )
         if kind == DATA:
             self._data(flags, stream_id, payload)
         elif kind == HEADERS:
@@ -246,7 +248,7 @@ class Http2Connection(asyncio.Protocol):
 
     def _control(self, kind: int, flags: int, stream_id: int, payload: bytes) -> None:
         if len(payload) != _SIZES.get(kind, len(payload)) or (kind == SETTINGS and len(payload) % 6):
-            raise ConnectionFault(FRAME_SIZE_ERROR, "a frame has not the size of its kind")
+            raise Http2ProtocolError(FRAME_SIZE_ERROR, "a frame has not the size of its kind")
         if kind != RST_STREAM:
             self.count_overhead(_LIGHT_WEIGHT if kind == WINDOW_UPDATE else 1.0)
         if kind == WINDOW_UPDATE:
@@ -255,7 +257,7 @@ class Http2Connection(asyncio.Protocol):
             if not flags & ACK:
                 self.pings.answer(self, frame(PING, ACK, 0, payload))
                 if self.pings.is_too_many(self):
-                    raise ConnectionFault(ENHANCE_YOUR_CALM, "too_many_pings")
+                    raise Http2ProtocolError(ENHANCE_YOUR_CALM, "too_many_pings")
         elif kind == SETTINGS:
             if not flags & ACK:
                 self._settings(payload)
@@ -270,7 +272,7 @@ class Http2Connection(asyncio.Protocol):
         elif kind == CONTINUATION:
             self._continuation(flags, payload)
         elif kind == PUSH:
-            raise ConnectionFault(PROTOCOL_ERROR, "push is not accepted")
+            raise Http2ProtocolError(PROTOCOL_ERROR, "push is not accepted")
 
     def count_waste(self) -> None:
         """Counts a stream reset or similar wasted work; raises on a flood (Rapid Reset, CVE-2023-44487)."""
@@ -278,10 +280,10 @@ class Http2Connection(asyncio.Protocol):
         self._resets = max(0.0, self._resets - (now - self._reset_at) * _RESETS_PER_SECOND) + 1
         self._reset_at = now
         if self._resets > 2 * _RESETS_PER_SECOND:
-            raise ConnectionFault(ENHANCE_YOUR_CALM, "too many calls were reset or refused, or settings changed")
+            raise Http2ProtocolError(ENHANCE_YOUR_CALM, "too many calls were reset or refused, or settings changed")
 
     def count_overhead(self, weight: float) -> None:
-        """Counts a frame without a request or data, and raises ConnectionFault for a flood of them.
+        """Counts a frame without a request or data, and raises Http2ProtocolError for a flood of them.
 
         Go's gRPC pings after nearly every message, so new streams and data in either direction reset the count.
         """
@@ -290,7 +292,7 @@ class Http2Connection(asyncio.Protocol):
         self._overhead = weight + (max(0.0, left) if progress == self._progress else 0.0)
         self._overhead_at, self._progress = now, progress
         if self._overhead > _OVERHEAD_BURST:
-            raise ConnectionFault(ENHANCE_YOUR_CALM, "too many control frames or empty frames")
+            raise Http2ProtocolError(ENHANCE_YOUR_CALM, "too many control frames or empty frames")
 
     def buffered_bytes(self) -> int:
         """Estimates the connection's memory, without running handlers and the transport's buffer."""
@@ -300,11 +302,11 @@ class Http2Connection(asyncio.Protocol):
 
     def _continuation(self, flags: int, payload: bytes) -> None:
         if self._block is None:
-            raise ConnectionFault(PROTOCOL_ERROR, "a continuation of nothing")
+            raise Http2ProtocolError(PROTOCOL_ERROR, "a continuation of nothing")
         stream_id, first_flags, block = self._block
         block += payload
         if len(block) > self._stream_window:
-            raise ConnectionFault(ENHANCE_YOUR_CALM, "a header block is too large")
+            raise Http2ProtocolError(ENHANCE_YOUR_CALM, "a header block is too large")
         if flags & END_HEADERS:
             self._block = None
             self.on_headers(stream_id, self._decoder.decode(bytes(block)), bool(first_flags & END_STREAM))
@@ -325,7 +327,7 @@ class Http2Connection(asyncio.Protocol):
         if size:
             stream.uncredited += size
             if stream.uncredited > self._stream_window:
-                raise ConnectionFault(FLOW_CONTROL_ERROR, "more was sent than the window allows")
+                raise Http2ProtocolError(FLOW_CONTROL_ERROR, "more was sent than the window allows")
             if stream.is_plain:
                 self.on_bytes(stream, payload)
             else:
@@ -372,14 +374,14 @@ class Http2Connection(asyncio.Protocol):
             if stream is not None:
                 stream.window += more
                 if stream.window > _MAX_WINDOW:
-                    raise ConnectionFault(FLOW_CONTROL_ERROR, "a stream's window has overflown")
+                    raise Http2ProtocolError(FLOW_CONTROL_ERROR, "a stream's window has overflown")
                 if stream.unsent:
                     self._pump(stream)
             return
         self._window += more
         self._granted += more
         if self._window > _MAX_WINDOW:
-            raise ConnectionFault(FLOW_CONTROL_ERROR, "the window has overflown")
+            raise Http2ProtocolError(FLOW_CONTROL_ERROR, "the window has overflown")
         if self._window == more:
             self._pump_blocked()
 
@@ -397,7 +399,7 @@ class Http2Connection(asyncio.Protocol):
                 self.takes_whole = True
             elif name == _INITIAL_WINDOW_SIZE:
                 if size > _MAX_WINDOW:
-                    raise ConnectionFault(FLOW_CONTROL_ERROR, "the initial window is too large")
+                    raise Http2ProtocolError(FLOW_CONTROL_ERROR, "the initial window is too large")
                 delta, self.initial_window = size - self.initial_window, size
                 for stream in list(self.streams.values()):
                     stream.window += delta

@@ -22,20 +22,22 @@ _STATIC: Final = tuple(
 _STATIC_SIZE: Final = len(_STATIC)
 _INDEXES: Final = {field: index for index, field in enumerate(HeaderTable.STATIC_TABLE, 1)}
 #: Fields that only HTTP/1.1 has (RFC 9113, 8.2.2).
-OF_CONNECTION: Final = frozenset((b"connection", b"keep-alive", b"proxy-connection", b"transfer-encoding", b"upgrade"))
+CONNECTION_HEADERS: Final = frozenset(
+    (b"connection", b"keep-alive", b"proxy-connection", b"transfer-encoding", b"upgrade")
+)
 _BYTES: Final = [bytes([number]) for number in range(256)]
 _ENTRY_OVERHEAD: Final = 32
 _TABLE_BYTES: Final = 4096
 _CACHED_BLOCKS: Final = 128
 MAX_HEADER_BYTES: Final = 64 * 1024
 #: Headers beyond this are not even read to their end.
-_HOPELESS_BYTES: Final = 4 * 1024 * 1024
-_HOPELESS_FIELDS: Final = 10 * MAX_FIELDS
+_HARD_LIMIT_BYTES: Final = 4 * 1024 * 1024
+_HARD_LIMIT_FIELDS: Final = 10 * MAX_FIELDS
 #: The largest block that is cached, and the most fields in it.
 _CACHED_BYTES, _CACHED_FIELDS = 2048, 32
 _KEPT_TEXT: Final = 1024
 #: The last header of those that were too large; values are cut.
-CUT: Final = ("", "")
+TRUNCATED: Final = ("", "")
 
 
 class HeaderError(Exception):
@@ -62,7 +64,7 @@ class HeaderDecoder:
         except (IndexError, ValueError, HPACKError) as error:
             raise HeaderError(f"malformed header block: {error}") from None
         is_small = len(block) <= _CACHED_BYTES and len(headers) <= _CACHED_FIELDS
-        if self._cached_blocks and is_small and not self._changes and headers[-1:] != (CUT,):
+        if self._cached_blocks and is_small and not self._changes and headers[-1:] != (TRUNCATED,):
             if len(self._known) >= self._cached_blocks:
                 self._known.clear()
             self._known[block] = headers
@@ -76,7 +78,7 @@ class HeaderDecoder:
         headers: list[tuple[str, str]] = []
         position, end, total = 0, len(block), 0
         while position < end:
-            if len(headers) + self._changes > _HOPELESS_FIELDS:
+            if len(headers) + self._changes > _HARD_LIMIT_FIELDS:
                 raise ValueError("too many headers")
             first = block[position]
             if first & 0x80:
@@ -97,13 +99,13 @@ class HeaderDecoder:
             else:
                 header, position = self._literal(block, position, 4)
             total += len(header[0]) + len(header[1]) + _ENTRY_OVERHEAD
-            if total > _HOPELESS_BYTES:
+            if total > _HARD_LIMIT_BYTES:
                 raise ValueError("headers are too large")
             headers.append(header)
         # Oversized headers fail only their own call: the others still need the resulting dynamic table.
         most_bytes = min(self._most_bytes, 4 * _TABLE_BYTES + 10 * end)  # only repeats unfold to more
         if total > most_bytes or len(headers) > MAX_FIELDS:
-            return (*((name, value[:_KEPT_TEXT]) for name, value in headers[:100]), CUT)
+            return (*((name, value[:_KEPT_TEXT]) for name, value in headers[:100]), TRUNCATED)
         return tuple(headers)
 
     def _literal(self, block: bytes, position: int, bits: int) -> tuple[tuple[str, str], int]:
@@ -175,7 +177,7 @@ def encode_head(fields: list[tuple[bytes, bytes]]) -> bytes:
     for name, value in fields:
         if 10 in value or 13 in value:
             raise ValueError(f"the header {name!r} contains a line break")
-        if (lower := name.lower()) not in OF_CONNECTION:
+        if (lower := name.lower()) not in CONNECTION_HEADERS:
             parts.append(_field(lower, value))
     return b"".join(parts)
 

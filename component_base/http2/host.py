@@ -19,7 +19,7 @@ from urllib.parse import quote
 from component_base import rpc, unix_listeners
 from component_base.http2 import headers as hpack
 from component_base.http2.calls import Begin, HostedMethod, ServerCall
-from component_base.http2.certificates import FollowingContext
+from component_base.http2.certificates import ReloadingTlsContext
 from component_base.http2.connection import (
     CANCEL,
     END_HEADERS,
@@ -33,11 +33,11 @@ from component_base.http2.connection import (
     REFUSED_STREAM,
     RST_STREAM,
     WHOLE,
-    ConnectionFault,
     Http2Connection,
+    Http2ProtocolError,
     frame,
 )
-from component_base.http2.headers import CUT, Headers
+from component_base.http2.headers import TRUNCATED, Headers
 from component_base.http2.pings import Keepalive
 from component_base.http2.plain import Exchange, Http1, ServePlain, not_found
 from component_base.http2.streaming import each_of
@@ -69,7 +69,7 @@ _UNITS: Final = {"H": 3600.0, "M": 60.0, "S": 1.0, "m": 1e-3, "u": 1e-6, "n": 1e
 class ServerConnection(Http2Connection):
     """One accepted connection of the gRPC server; it also serves plain HTTP/1.1 and HTTP/2 requests."""
 
-    def __init__(self, host: "Http2Host") -> None:
+    def __init__(self, host: "GrpcServer") -> None:
         super().__init__(host.max_message_bytes, host.keepalive)
         self._host = host
         self._greeted = False
@@ -181,11 +181,11 @@ class ServerConnection(Http2Connection):
             self.on_message(call)
             return
         if stream_id <= self._last_id or not stream_id & 1:
-            raise ConnectionFault(PROTOCOL_ERROR, "a stream was used again")
+            raise Http2ProtocolError(PROTOCOL_ERROR, "a stream was used again")
         self._last_id = stream_id
         most_streams = _MAX_STREAMS if self.guard is None else _MAX_UNAUTHENTICATED_STREAMS
-        if len(self.streams) >= most_streams or self._host.is_stopping or headers[-1:] == (CUT,):
-            code = ENHANCE_YOUR_CALM if headers[-1:] == (CUT,) else REFUSED_STREAM
+        if len(self.streams) >= most_streams or self._host.is_stopping or headers[-1:] == (TRUNCATED,):
+            code = ENHANCE_YOUR_CALM if headers[-1:] == (TRUNCATED,) else REFUSED_STREAM
             self.write(frame(RST_STREAM, 0, stream_id, code.to_bytes(4, "big")))
             return
         if headers is not self._begun_by:
@@ -438,7 +438,7 @@ class ServerConnection(Http2Connection):
             self.reset(call, CANCEL)
 
 
-class Http2Host:
+class GrpcServer:
     """A gRPC server. Call `add_listener`, then `start`; `stop` gives running calls a grace period.
 
     Connections are refused until `start`, so that no client waits for a slow startup. Services that need the bound
@@ -483,12 +483,12 @@ class Http2Host:
         except OSError as error:
             reason = f"cannot listen on {named or address}: {error.strerror or error}"
             raise OSError(error.errno, reason) from error
-        self._listeners.append((listener, None if tls is None else FollowingContext(tls).context))
+        self._listeners.append((listener, None if tls is None else ReloadingTlsContext(tls).context))
         return port
 
-    def heir(self, services: Sequence[RpcService]) -> "Http2Host":
+    def heir(self, services: Sequence[RpcService]) -> "GrpcServer":
         """Returns a server for another event loop on the same ports, which stay open when this server stops."""
-        heir = Http2Host(services, self.max_message_bytes, self.keepalive, self.plain, self.admits)
+        heir = GrpcServer(services, self.max_message_bytes, self.keepalive, self.plain, self.admits)
         heir._listeners = [(listener.dup(), tls) for listener, tls in self._listeners]
         return heir
 

@@ -15,8 +15,8 @@ log = logging.getLogger(__name__)
 _TOO_MANY: Final = 2
 _IDLE_SECONDS: Final = 7200.0
 #: How long, and up to which size, answers to pings wait to be sent together with other data.
-_PATIENCE_SECONDS: Final = 0.02
-_PATIENCE_BYTES: Final = 1000
+_ACK_DELAY_SECONDS: Final = 0.02
+_MAX_DELAYED_ACK_BYTES: Final = 1000
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,13 +91,13 @@ class Pings:
         waits for the next data: alone it would cost both sides a system call and a wake-up.
         """
         self.pongs += pong
-        if not connection.streams or len(self.pongs) > _PATIENCE_BYTES:
+        if not connection.streams or len(self.pongs) > _MAX_DELAYED_ACK_BYTES:
             connection.write(b"")
         elif not self._is_waiting:
             self._is_waiting = True
-            self._loop.call_later(_PATIENCE_SECONDS, self._lose_patience, connection)
+            self._loop.call_later(_ACK_DELAY_SECONDS, self._flush_ping_acks, connection)
 
-    def _lose_patience(self, connection: Http2Connection) -> None:
+    def _flush_ping_acks(self, connection: Http2Connection) -> None:
         self._is_waiting = False
         if self.pongs and not connection.is_closed:
             connection.write(b"")

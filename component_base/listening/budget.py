@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Final, Protocol
 from weakref import WeakKeyDictionary
 
-from component_base.tallies import Counter
+from component_base.metric_types import Counter
 
 #: Each takes up to 70 KB for its socket, TLS and parser, which `MAX_BYTES` does not include.
 MAX_CONNECTIONS: Final = 256

@@ -10,20 +10,20 @@ import json
 from apimachinery import Obj
 from apimachinery.errors import tolerate
 from controller_manager.views import AnyObject
-from kubeclient.informer import Informers
+from kubeclient.informer import InformerFactory
 from kubeclient.rest import APPLY, RestClient
-from kubeclient.runner import Syncer
+from kubeclient.runner import ImperativeController
 
 POLICIES = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies"
 MANAGER = "validatingadmissionpolicy-status"
 
 
-class PolicyStatusController(Syncer):
+class PolicyStatusController(ImperativeController):
     """Type-checks each ValidatingAdmissionPolicy once per generation and writes its status."""
 
     name = "validatingadmissionpolicy-status"
 
-    def __init__(self, informers: Informers, client: RestClient) -> None:
+    def __init__(self, informers: InformerFactory, client: RestClient) -> None:
         self._client = client
         self.followed = self._policies = informers.of(POLICIES, AnyObject)
 
@@ -44,7 +44,7 @@ class PolicyStatusController(Syncer):
 
     async def _warnings(self, policy: Obj) -> list[Obj]:
         from apimachinery.cel.types import Type
-        from controller_manager.admission_policies.checking import named_resources, warnings
+        from controller_manager.admission_policies.type_checking import named_resources, warnings
         from kinds.admissionregistration.expressions.openapi import SchemaTypes
 
         known, fetched = SchemaTypes(), set[str]()

@@ -12,10 +12,10 @@ from apimachinery import Obj, timestamps
 from apimachinery.names import dns1123_subdomain
 from controller_manager.certificates import subjects
 from controller_manager.views import CertificateSigningRequest, ConfigMap, Endpoints, Node, Service
-from kubeclient.agreements.bootstrap_tokens import node_group
-from kubeclient.informer import Informers
+from kubeclient.contracts.bootstrap_tokens import node_group
+from kubeclient.informer import InformerFactory
 from kubeclient.rest import RestClient
-from kubeclient.runner import Syncer
+from kubeclient.runner import ImperativeController
 from kubeclient.views import Meta
 
 log = logging.getLogger(__name__)
@@ -33,7 +33,7 @@ SIGNERS = {
 COLLECTION = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
 #: Our addition: upstream leaves serving certificates to people, since it does not check the addresses in them.
 SELF_SERVING = "selfnodeserving"
-SERVING_PATIENCE_SECONDS = 60.0
+SERVING_TIMEOUT_SECONDS = 60.0
 RECHECK_SECONDS = 10.0
 #: The subresources for a node's first certificates, and for later ones.
 JOINS, RENEWALS = ("nodeclient", "nodeagent"), ("selfnodeclient", "selfnodeagent")
@@ -45,7 +45,7 @@ NAME_TAKEN = (
 DECIDED = ("Approved", "Denied")
 
 
-def questions(csr: CertificateSigningRequest) -> list[tuple[str, str]]:
+def approval_subresources(csr: CertificateSigningRequest) -> list[tuple[str, str]]:
     """Returns the (subresource, approval message) pairs to authorize for a CSR; the first allowed pair approves it."""
     subject, spec = subjects.subject_of(csr.spec.request), csr.spec
     # An invalid name is never taken and cannot be revoked, and in a URL it could stand for another Node.
@@ -75,14 +75,14 @@ async def add_condition(client: RestClient, meta: Meta, subresource: str, fields
     await client.replace(f"{path}/{subresource}", current)
 
 
-class ApprovalController(Syncer):
+class ApprovalController(ImperativeController):
     """Approves node CSRs after a SubjectAccessReview."""
 
     name = "csrapproving"
 
-    def __init__(self, informers: Informers, client: RestClient) -> None:
+    def __init__(self, informers: InformerFactory, client: RestClient) -> None:
         self.followed = self._requests = informers.of(COLLECTION, CertificateSigningRequest)
-        self._names = ServingNames(informers)
+        self._names = ServingSanValidator(informers)
         self._nodes = informers.of("/api/v1/nodes", Node)
         self._settings = informers.of("/api/v1/namespaces/kube-system/configmaps", ConfigMap, SETTINGS)
         self._client = client
@@ -94,12 +94,12 @@ class ApprovalController(Syncer):
         if (subject := subjects.subject_of(csr.spec.request)) is None:
             return None
         name = subject.node_name
-        for subresource, message in questions(csr):
-            if subresource == SELF_SERVING and (denial := await self._serving_refusal(subject, name)):
+        for subresource, message in approval_subresources(csr):
+            if subresource == SELF_SERVING and (denial := await self._serving_denial(subject, name)):
                 # A new node may send its request a moment before its addresses are known here.
                 age = now - timestamps.parse_or(csr.metadata.creationTimestamp, 0.0)
-                if age < SERVING_PATIENCE_SECONDS:
-                    return SERVING_PATIENCE_SECONDS / 20
+                if age < SERVING_TIMEOUT_SECONDS:
+                    return SERVING_TIMEOUT_SECONDS / 20
                 log.warning("signing request %s is left to people: %s", key, denial)
                 return None
             if not await self._is_allowed(csr, subresource):
@@ -130,7 +130,7 @@ class ApprovalController(Syncer):
         review = await self._client.create("/apis/authorization.k8s.io/v1/subjectaccessreviews", body)
         return bool((review.get("status") or {}).get("allowed"))
 
-    async def _serving_refusal(self, subject: subjects.Subject, name: str) -> str:
+    async def _serving_denial(self, subject: subjects.Subject, name: str) -> str:
         """ "" if the node requests only its own names."""
         node = await self._client.find(f"/api/v1/nodes/{name}")
         return self._names.refusal(subject, node) if node is not None else f"there is no node {name}"
@@ -141,10 +141,10 @@ CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
 APISERVER = "default/kubernetes"
 
 
-class ServingNames:
+class ServingSanValidator:
     """Checks that a kubelet serving CSR requests only the node's own DNS name and IP addresses."""
 
-    def __init__(self, informers: Informers) -> None:
+    def __init__(self, informers: InformerFactory) -> None:
         self._nodes = informers.of("/api/v1/nodes", Node)
         self._services = informers.of("/api/v1/services", Service)
         self._endpoints = informers.of("/api/v1/endpoints", Endpoints)
@@ -152,8 +152,10 @@ class ServingNames:
     def refusal(self, subject: subjects.Subject, node: Obj) -> str:
         """Returns why the node may not have this certificate, or "". `node` is the live object from the apiserver."""
         name = str(node["metadata"]["name"])
-        own = {plain(str(each.get("address"))) for each in (node.get("status") or {}).get("addresses") or ()}
-        wanted = {plain(address) for address in subject.ips}
+        own = {
+            canonical_address(str(each.get("address"))) for each in (node.get("status") or {}).get("addresses") or ()
+        }
+        wanted = {canonical_address(address) for address in subject.ips}
         if foreign := [*({*subject.dns} - {name}), *(wanted - own)]:
             return f"{sorted(foreign)[0]} is not known to be of node {name}"
         if name == "localhost" or name.partition(".")[0] == "kubernetes" or "svc" in name.split("."):
@@ -167,11 +169,11 @@ class ServingNames:
         for other, known in self._nodes.items():
             if other != name:
                 owners |= {each.address: f"node {other}" for each in known.status.addresses}
-        taken = {plain(address): owner for address, owner in owners.items()}
+        taken = {canonical_address(address): owner for address, owner in owners.items()}
         return next((f"{address} belongs to {taken[address]}" for address in sorted(wanted) if address in taken), "")
 
 
-def plain(address: str) -> str:
+def canonical_address(address: str) -> str:
     """The canonical form of an IP address: ::ffff:10.0.0.1 is 10.0.0.1 for clients. Other names stay."""
     try:
         found = ip_address(address)

@@ -8,7 +8,7 @@ import hashlib
 from collections.abc import Callable
 
 from controller_manager.views import ConfigMap, Namespace
-from kubeclient.informer import Informers
+from kubeclient.informer import InformerFactory
 from kubeclient.plan import NOTHING, Create, Delete, Patch, Plan
 from kubeclient.rest import MERGE
 from kubeclient.runner import Controller
@@ -30,7 +30,7 @@ class RootCaPublisher(Controller):
 
     name = "root-ca-certificate-publisher"
 
-    def __init__(self, informers: Informers, root_ca: str) -> None:
+    def __init__(self, informers: InformerFactory, root_ca: str) -> None:
         self._root_ca = root_ca
         self._namespaces = informers.of("/api/v1/namespaces", Namespace)
         self._maps = informers.of("/api/v1/configmaps", ConfigMap, NAME)
@@ -64,7 +64,7 @@ class TrustBundlePublisher(Controller):
 
     name = "kube-apiserver-serving-clustertrustbundle-publisher"
 
-    def __init__(self, informers: Informers, root_ca: str) -> None:
+    def __init__(self, informers: InformerFactory, root_ca: str) -> None:
         self._root_ca = root_ca
         self._name = f"{SIGNER.replace('/', ':')}:{hashlib.sha256(root_ca.encode()).hexdigest()[:24]}"
         self._bundles = informers.of(BUNDLES, TrustBundle)

@@ -10,17 +10,17 @@ from cryptography import x509
 
 from apimachinery import timestamps
 from apimachinery.user import User
-from component_base.pki import CertificateAuthority, PublicKey, place_names, subject_name
+from component_base.pki import CertificateAuthority, PublicKey, subject_alt_names, subject_name
 from controller_manager.certificates import approval
 from controller_manager.certificates.approval import COLLECTION, add_condition
 from controller_manager.certificates.subjects import INVALID, Subject, is_node_client, is_node_serving, subject_of
 from controller_manager.views import CertificateSigningRequest, ConfigMap
-from kubeclient.agreements import revocations
-from kubeclient.agreements.revocations import RevocationList
-from kubeclient.informer import Informers
+from kubeclient.contracts import revocations
+from kubeclient.contracts.revocations import RevocationList
+from kubeclient.informer import InformerFactory
 from kubeclient.plan import NOTHING, Delete, Plan
 from kubeclient.rest import MERGE, RestClient
-from kubeclient.runner import Controller, Syncer
+from kubeclient.runner import Controller, ImperativeController
 
 POD_REQUESTS = "/apis/certificates.k8s.io/v1/podcertificaterequests"
 MIN_SECONDS = 600
@@ -29,7 +29,7 @@ DECISIONS = frozenset({"Approved", "Denied", "Failed"})
 #: has the certificate of a pod by then, or asks again.
 DECIDED_SECONDS, PENDING_SECONDS, POD_SECONDS = 3600.0, 24 * 3600.0, 900.0
 #: What a certificate tells of its subject: name, serial number, place, organization. No uid: anybody could take one.
-KEPT = frozenset(f"2.5.4.{number}" for number in (3, 5, 6, 7, 8, 9, 10, 11, 17))
+ALLOWED_SUBJECT_OIDS = frozenset(f"2.5.4.{number}" for number in (3, 5, 6, 7, 8, 9, 10, 11, 17))
 NUMBERED = """server auth, client auth, code signing, email protection, ipsec end system, ipsec tunnel, ipsec user, \
 timestamping, ocsp signing"""
 #: The purposes among the usages, by their names in requests.
@@ -44,7 +44,7 @@ PURPOSES = {
 KEY_USAGES = {"signing": "digital_signature", "cert sign": "key_cert_sign"}
 
 
-def refusal(csr: CertificateSigningRequest, subject: Subject) -> str:
+def rejection_reason(csr: CertificateSigningRequest, subject: Subject) -> str:
     """Returns why the signer must reject the CSR, or "" if it is valid."""
     signer, usages = csr.spec.signerName, csr.spec.usages
     if signer == approval.KUBELET_CLIENT_SIGNER and not is_node_client(usages, subject):
@@ -58,13 +58,17 @@ def refusal(csr: CertificateSigningRequest, subject: Subject) -> str:
     return ""
 
 
-class SigningController(Syncer):
+class SigningController(ImperativeController):
     """Issues certificates for approved CertificateSigningRequests."""
 
     name = "csrsigning"
 
     def __init__(
-        self, informers: Informers, client: RestClient, authorities: Mapping[str, CertificateAuthority], longest: float
+        self,
+        informers: InformerFactory,
+        client: RestClient,
+        authorities: Mapping[str, CertificateAuthority],
+        longest: float,
     ) -> None:
         """`authorities` by signer; requests for other signers are ignored. Certificates live for `longest` seconds."""
         self.followed = self._requests = informers.of(COLLECTION, CertificateSigningRequest)
@@ -81,7 +85,7 @@ class SigningController(Syncer):
         if {one.type for one in csr.status.conditions} & DECISIONS != {"Approved"}:
             return None
         subject = subject_of(csr.spec.request)
-        problem = INVALID if subject is None else refusal(csr, subject)
+        problem = INVALID if subject is None else rejection_reason(csr, subject)
         found = self._revocations.get(f"{revocations.NAMESPACE}/{revocations.NAME}")
         revoked = RevocationList.parse(found.data if found is not None else None)
         extra = {name: tuple(values) for name, values in csr.spec.extra.items()}
@@ -106,18 +110,18 @@ class SigningController(Syncer):
         generation = subject_name("", revoked.groups_for(subject.name))
         return self.authorities[csr.spec.signerName].sign(
             key,
-            x509.Name([one for one in (*generation, *parsed.subject) if one.oid.dotted_string in KEPT]),
-            [*place_names(subject.dns, subject.ips), *others],
+            x509.Name([one for one in (*generation, *parsed.subject) if one.oid.dotted_string in ALLOWED_SUBJECT_OIDS]),
+            [*subject_alt_names(subject.dns, subject.ips), *others],
             [x509.ObjectIdentifier(PURPOSES[one]) for one in csr.spec.usages if one in PURPOSES],
             [KEY_USAGES.get(one, one.replace(" ", "_")) for one in csr.spec.usages if one not in PURPOSES],
             seconds / 86400,
         )
 
 
-class RequestCleaner(Controller):
+class CsrCleaner(Controller):
     """Deletes old CertificateSigningRequests or PodCertificateRequests."""
 
-    def __init__(self, informers: Informers, collection: str = COLLECTION) -> None:
+    def __init__(self, informers: InformerFactory, collection: str = COLLECTION) -> None:
         self.name = "csrcleaner" if collection == COLLECTION else "podcertificaterequest-cleaner"
         #: When each certificate was seen first.
         self._issued: dict[str, float] = {}

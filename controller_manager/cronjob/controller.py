@@ -14,14 +14,14 @@ from datetime import UTC, datetime
 import msgspec
 
 from apimachinery import Obj, timestamps
-from controller_manager.cronjob.schedule import CronJob, CronJobStatus, Due, JobReference, due, zone_of
+from controller_manager.cronjob.schedule import CronJob, CronJobStatus, DueRun, JobReference, due, zone_of
 from controller_manager.job.views import COLLECTION as JOBS
 from controller_manager.job.views import Job
-from controller_manager.ownership import OwnerKind, by_controller, controlled
+from controller_manager.ownership import ControllerOwner, by_controller, controlled
 from controller_manager.views import decoded
 from kinds.batch import cron
-from kubeclient.informer import Informers
-from kubeclient.plan import NOTHING, Action, Announce, Create, Delete, Event, Plan, merge_status
+from kubeclient.informer import InformerFactory
+from kubeclient.plan import NOTHING, Action, Create, Delete, Event, OutcomeEvents, Plan, merge_status
 from kubeclient.runner import Controller
 
 COLLECTION = "/apis/batch/v1/cronjobs"
@@ -37,7 +37,7 @@ class CronJobController(Controller):
 
     name = "cronjob"
 
-    def __init__(self, informers: Informers) -> None:
+    def __init__(self, informers: InformerFactory) -> None:
         self._crons = informers.of(COLLECTION, CronJob)
         self._jobs = informers.of(JOBS, Job)
         self._jobs.add_index("controller", by_controller)
@@ -68,7 +68,7 @@ class CronJobController(Controller):
         cronjob = self._crons.get(key)
         if cronjob is None:
             return NOTHING
-        reconciliation = _Round(cronjob, controlled(self._jobs, cronjob.metadata), now)
+        reconciliation = _Reconciliation(cronjob, controlled(self._jobs, cronjob.metadata), now)
         if key in self._moved:
             self._moved.discard(key)
             return Plan(requeue_after=reconciliation.owed().again)
@@ -79,14 +79,14 @@ def _times(found: CronJob) -> tuple[str, str | None]:
     return found.spec.schedule, found.spec.timeZone
 
 
-class _Round:
+class _Reconciliation:
     """One reconciliation of one CronJob."""
 
     def __init__(self, found: CronJob, children: Sequence[Job], now: float) -> None:
         self.found = found
         self.children = children
         self.now = now
-        self.owner = OwnerKind("batch/v1", "CronJob", found.metadata)
+        self.owner = ControllerOwner("batch/v1", "CronJob", found.metadata)
         self.events: list[Action] = []
         self.removals = self._history()
         self.status = self._status()
@@ -113,25 +113,25 @@ class _Round:
     def _note(self, type: str, reason: str, message: str) -> None:
         self.events.append(Event(self.owner.event_reference(), type, reason, message))
 
-    def owed(self) -> Due:
+    def owed(self) -> DueRun:
         """Evaluates the schedule, and records warning Events for its errors."""
         spec = self.found.spec
         try:
             zone = zone_of(self.found)
         except ValueError as error:
             self._note("Warning", "UnknownTimeZone", f'invalid timeZone: "{spec.timeZone}": {error}')
-            return Due()
+            return DueRun()
         if spec.suspend:
-            return Due()
+            return DueRun()
         try:
             schedule = cron.parse(spec.schedule)
         except ValueError as error:
             self._note("Warning", "UnparseableSchedule", f'unparseable schedule: "{spec.schedule}" : {error}')
-            return Due()
+            return DueRun()
         owed = due(self.found, schedule, zone, self.now)
         if "TZ" in spec.schedule:  # refused today, but older versions have stored such schedules
             self._note("Warning", "UnsupportedSchedule", UNSUPPORTED.format(spec.schedule))
-        if owed == Due():  # `0 0 31 2 *` is valid, but there is no such day
+        if owed == DueRun():  # `0 0 31 2 *` is valid, but there is no such day
             reason = "time difference between two schedules is less than 1 second"
             self._note("Warning", "InvalidSchedule", f"invalid schedule: {spec.schedule} : {reason}")
         if owed.too_many:
@@ -163,7 +163,7 @@ class _Round:
             work.append([self._removal(job) for job in self.children if job.metadata.uid in uids])
             self.status = msgspec.structs.replace(self.status, active=[])
         done, failed = ("SuccessfulCreate", "Created job {name}"), ("FailedCreate", "Error creating job: {error}")
-        announce = Announce(self.owner.event_reference(), done, failed)
+        announce = OutcomeEvents(self.owner.event_reference(), done, failed)
         template, namespace = decoded(self.found.spec.jobTemplate), self.found.metadata.namespace
         given = template.get("metadata") or {}
         stamp = datetime.fromtimestamp(at, zone_of(self.found)).isoformat().replace("+00:00", "Z")  # RFC 3339
@@ -218,5 +218,5 @@ class _Round:
 
     def _removal(self, job: Job) -> Delete:
         done, failed = ("SuccessfulDelete", "Deleted job {name}"), ("FailedDelete", "Deleted job: {error}")
-        announce = Announce(self.owner.event_reference(), done, failed)
+        announce = OutcomeEvents(self.owner.event_reference(), done, failed)
         return Delete(job.metadata.path(JOBS), job.metadata.uid, announce=announce)

@@ -42,11 +42,11 @@ class CronJob(Struct, frozen=True):
 
 #: Clocks of different machines differ, and a little late is better than too early.
 MARGIN = 0.1
-MANY = 100
+MAX_MISSED_RUNS = 100
 
 
 @dataclass(frozen=True, slots=True)
-class Due:
+class DueRun:
     """The result of evaluating a CronJob's schedule.
 
     `at` is the latest scheduled time without a Job, `again` the seconds until the next. `too_many` means that enough
@@ -74,7 +74,7 @@ def zone_of(cronjob: CronJob) -> tzinfo:
         raise ValueError(f"unknown time zone {name}") from None
 
 
-def due(cronjob: CronJob, schedule: cron.Schedule, zone: tzinfo, now: float) -> Due:
+def due(cronjob: CronJob, schedule: cron.Schedule, zone: tzinfo, now: float) -> DueRun:
     created = timestamps.parse_or(cronjob.metadata.creationTimestamp, now)
     since = timestamps.parse_or(cronjob.status.lastScheduleTime, created)
     if since > now + 86400:  # the clock was wrong by days or years, and upstream would wait for so long
@@ -88,7 +88,7 @@ def due(cronjob: CronJob, schedule: cron.Schedule, zone: tzinfo, now: float) -> 
         last = since if missed_in_all == 0 else now
     following = schedule.next(last, zone)  # `@every` counts from its last start
     again = max(following + MARGIN - now, MARGIN) if following is not None else None
-    return Due(at, again, at is not None and missed > MANY)
+    return DueRun(at, again, at is not None and missed > MAX_MISSED_RUNS)
 
 
 def latest(schedule: cron.Schedule, zone: tzinfo, since: float, now: float) -> tuple[float | None, int]:

@@ -13,10 +13,10 @@ from typing import Any
 from controller_manager import conditions, history
 from controller_manager.daemonset import placement
 from controller_manager.daemonset.placement import HASH_LABEL, DaemonSet, node_of, pod_for
-from controller_manager.daemonset.rollout import DaemonRollout, Moves, NodePods, moves, roll, status
-from controller_manager.ownership import OwnerKind, by_controller, claim, enqueue_owners, nearby
+from controller_manager.daemonset.rollout import DaemonRollout, NodePods, PodChanges, moves, roll, status
+from controller_manager.ownership import ControllerOwner, by_controller, claim, enqueue_owners, owned_and_orphans
 from controller_manager.views import Node, Pod, next_available
-from kubeclient.informer import Informers
+from kubeclient.informer import InformerFactory
 from kubeclient.plan import NOTHING, Action, Create, Delete, Event, Patch, Plan, soonest
 from kubeclient.runner import Controller
 
@@ -32,7 +32,7 @@ class DaemonSetController(Controller):
 
     name = "daemonset"
 
-    def __init__(self, informers: Informers) -> None:
+    def __init__(self, informers: InformerFactory) -> None:
         self._sets = informers.of(COLLECTION, DaemonSet)
         self._nodes = informers.of("/api/v1/nodes", Node)
         self._pods = informers.of(PODS, Pod)
@@ -64,11 +64,13 @@ class DaemonSetController(Controller):
         daemonset = self._sets.get(key)
         if daemonset is None or daemonset.spec.selector.is_empty:
             return NOTHING
-        owner, selector = OwnerKind("apps/v1", "DaemonSet", daemonset.metadata), daemonset.spec.selector
-        pods, pod_claims = claim(owner, selector, nearby(self._pods, daemonset.metadata), PODS)
+        owner, selector = ControllerOwner("apps/v1", "DaemonSet", daemonset.metadata), daemonset.spec.selector
+        pods, pod_claims = claim(owner, selector, owned_and_orphans(self._pods, daemonset.metadata), PODS)
         if daemonset.metadata.deletionTimestamp is not None:
             return Plan([pod_claims])
-        revisions, claims = claim(owner, selector, nearby(self._revisions, daemonset.metadata), history.COLLECTION)
+        revisions, claims = claim(
+            owner, selector, owned_and_orphans(self._revisions, daemonset.metadata), history.COLLECTION
+        )
         if claims:  # one of them may be the present revision
             return Plan([[*pod_claims, *claims]])
         collisions = daemonset.status.collisionCount
@@ -81,7 +83,7 @@ class DaemonSetController(Controller):
         view = DaemonRollout(daemonset, past.hash, now)
         nodes, lost = self._places(daemonset, pods)
         # Adopted pods count only when the watch shows the adoption; until then, create and delete nothing.
-        pod_changes = Moves() if pod_claims else moves(view, nodes)
+        pod_changes = PodChanges() if pod_claims else moves(view, nodes)
         pod_changes.delete += lost
         done, again = self._actions(view, owner, pod_changes)
         if not pod_claims and not done and view.rolling:
@@ -105,7 +107,9 @@ class DaemonSetController(Controller):
         lost = [pod for node, rest in by_node.items() for pod in rest if node and not pod.spec.nodeName]
         return places, [pod for pod in lost if pod.metadata.deletionTimestamp is None]
 
-    def _actions(self, view: DaemonRollout, owner: OwnerKind, wanted: Moves) -> tuple[list[Action], float | None]:
+    def _actions(
+        self, view: DaemonRollout, owner: ControllerOwner, wanted: PodChanges
+    ) -> tuple[list[Action], float | None]:
         path = f"/api/v1/namespaces/{owner.meta.namespace}/pods"
         reference, gone = owner.event_reference(), owner.removes
         actions: list[Action] = []

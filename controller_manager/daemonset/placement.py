@@ -7,7 +7,7 @@ import msgspec
 from msgspec import Struct
 
 from apimachinery import Obj
-from controller_manager.ownership import OwnerKind
+from controller_manager.ownership import ControllerOwner
 from controller_manager.views import Condition, Node, Pod, PodSpec, Strategy, decoded
 from kinds.podspec.node_matching import NAME_FIELD, node_matches, tolerates
 from kubeclient.views import LabelSelector, Meta
@@ -107,7 +107,7 @@ def node_of(pod: Pod) -> str:
     return ""
 
 
-def pod_for(daemonset: DaemonSet, owner: OwnerKind, node: str, revision_hash: str, template: Obj) -> Obj:
+def pod_for(daemonset: DaemonSet, owner: ControllerOwner, node: str, revision_hash: str, template: Obj) -> Obj:
     metadata = template.get("metadata") or {}
     labels = {**(metadata.get("labels") or {}), HASH_LABEL: revision_hash}
     if generation := daemonset.metadata.annotations.get(GENERATION_ANNOTATION):

@@ -9,7 +9,7 @@ from controller_manager.views import Pod, is_available, scaled
 
 
 @dataclass(slots=True)
-class Moves:
+class PodChanges:
     """Nodes that need a pod, pods to delete, and finished pods that must be removed before new ones can be created."""
 
     create_on: list[str] = field(default_factory=list)
@@ -57,10 +57,10 @@ class DaemonRollout:
         return self.found.spec.updateStrategy.type == "RollingUpdate"
 
 
-def moves(view: DaemonRollout, nodes: Sequence[NodePods]) -> Moves:
+def moves(view: DaemonRollout, nodes: Sequence[NodePods]) -> PodChanges:
     """Returns the creations and deletions that lead to one pod on every eligible node."""
     surges = view.surge(1) > 0
-    result = Moves()
+    result = PodChanges()
     for node in nodes:
         alive = [pod for pod in node.pods if pod.metadata.deletionTimestamp is None]
         if node.wanted and not node.pods:
@@ -86,7 +86,7 @@ def _too_many(view: DaemonRollout, running: Sequence[Pod], surges: bool) -> list
     return [*new[1:], *(old if finished else old[1:])]
 
 
-def roll(view: DaemonRollout, nodes: Sequence[NodePods]) -> Moves:
+def roll(view: DaemonRollout, nodes: Sequence[NodePods]) -> PodChanges:
     """Returns the next rolling-update step: old pods to delete or surge pods to create, within the
     strategy's limits.
     """
@@ -112,11 +112,11 @@ def roll(view: DaemonRollout, nodes: Sequence[NodePods]) -> Moves:
             serving.append(pod)
     limit = scaled(view.bounds.maxUnavailable, desired, round_up=True) or 1  # or the roll-out could not begin
     room = max(limit - unavailable, 0)
-    return Moves(delete=[*broken, *serving[:room]])
+    return PodChanges(delete=[*broken, *serving[:room]])
 
 
-def _roll_with_surge(view: DaemonRollout, nodes: Sequence[NodePods], surge: int, desired: int) -> Moves:
-    result = Moves()
+def _roll_with_surge(view: DaemonRollout, nodes: Sequence[NodePods], surge: int, desired: int) -> PodChanges:
+    result = PodChanges()
     serving: list[str] = []
     leaving: list[Pod] = []
     surging = available = 0

@@ -19,10 +19,17 @@ from msgspec.structs import replace
 from apimachinery.errors import StatusError
 from controller_manager import conditions
 from controller_manager.deployment import revisions, rollout, status
-from controller_manager.ownership import OwnerKind, by_controller, claim, controlled, enqueue_owners, nearby
+from controller_manager.ownership import (
+    ControllerOwner,
+    by_controller,
+    claim,
+    controlled,
+    enqueue_owners,
+    owned_and_orphans,
+)
 from controller_manager.views import Deployment, Pod, ReplicaSet, condition
-from kubeclient.informer import Informer, Informers
-from kubeclient.plan import NOTHING, Action, Announce, Create, Delete, Event, Patch, Plan, merge_status
+from kubeclient.informer import Informer, InformerFactory
+from kubeclient.plan import NOTHING, Action, Create, Delete, Event, OutcomeEvents, Patch, Plan, merge_status
 from kubeclient.rest import MERGE
 from kubeclient.runner import Controller
 
@@ -34,7 +41,7 @@ class DeploymentController(Controller):
 
     name = "deployment"
 
-    def __init__(self, informers: Informers) -> None:
+    def __init__(self, informers: InformerFactory) -> None:
         self._deployments = informers.of(COLLECTION, Deployment)
         self._sets = informers.of(REPLICA_SETS, ReplicaSet)
         self._pods = informers.of("/api/v1/pods", Pod)
@@ -63,10 +70,10 @@ class DeploymentController(Controller):
         deployment, last_error = self._deployments.get(key), self._refusals.pop(key, None)
         if deployment is None:
             return NOTHING
-        return _Round(deployment, self._sets, self._pods, now).plan(last_error)
+        return _Reconciliation(deployment, self._sets, self._pods, now).plan(last_error)
 
 
-class _Round:
+class _Reconciliation:
     """One reconciliation of one Deployment."""
 
     def __init__(self, deployment: Deployment, sets: Informer[ReplicaSet], pods: Informer[Pod], now: float) -> None:
@@ -74,10 +81,12 @@ class _Round:
         self.deployment = deployment
         self._all_sets, self._pods = sets, pods
         self.now = now
-        self.owner = OwnerKind("apps/v1", "Deployment", meta)
+        self.owner = ControllerOwner("apps/v1", "Deployment", meta)
         self.path = meta.path(COLLECTION)
         self.set_path = f"/apis/apps/v1/namespaces/{meta.namespace}/replicasets"
-        self.sets, self.claims = claim(self.owner, deployment.spec.selector, nearby(sets, meta), REPLICA_SETS)
+        self.sets, self.claims = claim(
+            self.owner, deployment.spec.selector, owned_and_orphans(sets, meta), REPLICA_SETS
+        )
         self.current, self.old = revisions.split(deployment, self.sets)
         _, self.most = rollout.bounds(deployment)
 
@@ -107,10 +116,10 @@ class _Round:
         if self.current is None:
             return self._create(refusal)
         active_old = [rs for rs in self.old if rs.spec.replicas > 0]
-        size = rollout.grown(self.deployment, self.current.spec.replicas, active_old)
+        size = rollout.scale_up_target(self.deployment, self.current.spec.replicas, active_old)
         if size != self.current.spec.replicas:
             return self._scale({self.current.metadata.name: size})
-        return self._scale(*rollout.shrunk(self.deployment, self.current, active_old))
+        return self._scale(*rollout.scale_down_targets(self.deployment, self.current, active_old))
 
     def _recreate(self, refusal: StatusError | None) -> list[Sequence[Action]]:
         down = {rs.metadata.name: 0 for rs in self.old if rs.spec.replicas > 0}
@@ -143,14 +152,14 @@ class _Round:
     def _create(self, refusal: StatusError | None) -> list[Sequence[Action]]:
         """Plans the new ReplicaSet. `refusal` is the API error of the previous attempt."""
         deployment, revision = self.deployment, revisions.next_revision(self.old)
-        size = rollout.grown(deployment, 0, self.old)
+        size = rollout.scale_up_target(deployment, 0, self.old)
         body = revisions.new_replica_set(deployment, revision, size, self.most)
         name, failed = body["metadata"]["name"], "ReplicaSetCreateError"
         # The error alone is no hash collision: if a response was lost, the name belongs to our own ReplicaSet.
         if refusal is not None and self._all_sets.get(f"{deployment.metadata.namespace}/{name}") is not None:
             return [[merge_status(self.path, {"collisionCount": (deployment.status.collisionCount or 0) + 1})]]
         text = f'Failed to create new replica set "{name}": '
-        announce = Announce(self.owner.event_reference(), failed=(failed, text + "{error}"))
+        announce = OutcomeEvents(self.owner.event_reference(), failed=(failed, text + "{error}"))
         steps: list[Sequence[Action]] = []
         shown = condition(deployment.status.conditions, "Progressing")
         if refusal is not None and refusal.code != 409 and (shown is None or shown.reason != failed):

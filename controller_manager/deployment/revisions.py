@@ -7,7 +7,7 @@ import msgspec
 
 from apimachinery import Obj
 from component_base.rng import spelled
-from controller_manager.ownership import OwnerKind
+from controller_manager.ownership import ControllerOwner
 from controller_manager.views import Deployment, ReplicaSet, decoded, number_in
 
 HASH_LABEL = "pod-template-hash"
@@ -79,7 +79,7 @@ def new_replica_set(deployment: Deployment, revision: int, replicas: int, maximu
     meta = deployment.metadata
     own: Obj = {"name": f"{meta.name}-{digest}", "namespace": meta.namespace, "labels": metadata["labels"]}
     own["annotations"] = annotations_for(deployment, {}, revision, maximum)
-    own["ownerReferences"] = [OwnerKind("apps/v1", "Deployment", meta).reference()]
+    own["ownerReferences"] = [ControllerOwner("apps/v1", "Deployment", meta).reference()]
     return {"apiVersion": "apps/v1", "kind": "ReplicaSet", "metadata": own, "spec": spec}
 
 

@@ -24,13 +24,15 @@ def bounds(deployment: Deployment) -> tuple[int, int]:
     return max(replicas - unavailable, 0), replicas + surge
 
 
-def grown(deployment: Deployment, size: int, old: Sequence[ReplicaSet]) -> int:
+def scale_up_target(deployment: Deployment, size: int, old: Sequence[ReplicaSet]) -> int:
     """Returns the next replica count of the new ReplicaSet, which now has `size`, within maxSurge."""
     _, most = bounds(deployment)
     return min(deployment.spec.replicas, max(size, most - sum(rs.spec.replicas for rs in old)))
 
 
-def shrunk(deployment: Deployment, current: ReplicaSet, old: Sequence[ReplicaSet]) -> tuple[dict[str, int], ...]:
+def scale_down_targets(
+    deployment: Deployment, current: ReplicaSet, old: Sequence[ReplicaSet]
+) -> tuple[dict[str, int], ...]:
     """Returns new replica counts for old ReplicaSets in two stages: unavailable pods go first, then replaced pods."""
     least, _ = bounds(deployment)
     sizes = {rs.metadata.name: rs.spec.replicas for rs in old}

@@ -14,8 +14,10 @@ from controller_manager import conditions
 from controller_manager.deployment.rollout import bounds
 from controller_manager.views import Condition, Deployment, DeploymentStatus, ReplicaSet, condition
 
-ENOUGH = Condition("Available", "True", "MinimumReplicasAvailable", "Deployment has minimum availability.")
-SCARCE = Condition("Available", "False", "MinimumReplicasUnavailable", "Deployment does not have minimum availability.")
+AVAILABLE = Condition("Available", "True", "MinimumReplicasAvailable", "Deployment has minimum availability.")
+UNAVAILABLE = Condition(
+    "Available", "False", "MinimumReplicasUnavailable", "Deployment does not have minimum availability."
+)
 NEW_AVAILABLE = "NewReplicaSetAvailable"
 TIMED_OUT = "ProgressDeadlineExceeded"
 
@@ -62,7 +64,7 @@ def with_conditions(
     """Returns the Deployment's full status. With `in_progress`, also updates Progressing and ReplicaFailure."""
     new = counts(deployment, current, sets)
     least, _ = bounds(deployment)
-    available = ENOUGH if new.availableReplicas >= least else SCARCE
+    available = AVAILABLE if new.availableReplicas >= least else UNAVAILABLE
     result = _updated(deployment.status.conditions, available, now)
     if not in_progress:
         return replace(new, conditions=result)

@@ -19,9 +19,9 @@ from controller_manager.conditions import set_condition, to_json
 from controller_manager.disruption.health import DELETION_TIMEOUT, Budget, BudgetHealth, BudgetStatus, assess
 from controller_manager.statefulset.identity import StatefulSet
 from controller_manager.views import Condition, Deployment, Pod, ReplicaSet, ReplicationController, condition
-from kubeclient.discovery import Kinds
+from kubeclient.discovery import DiscoveryCache
 from kubeclient.events import reference_to
-from kubeclient.informer import Informer, Informers
+from kubeclient.informer import Informer, InformerFactory
 from kubeclient.plan import NOTHING, Action, Event, Patch, Plan, merge_status
 from kubeclient.rest import RestClient
 from kubeclient.runner import Controller
@@ -37,9 +37,9 @@ class DisruptionController(Controller):
 
     name = "disruption"
 
-    def __init__(self, informers: Informers, client: RestClient) -> None:
+    def __init__(self, informers: InformerFactory, client: RestClient) -> None:
         self._client = client
-        self._kinds = Kinds(client)
+        self._kinds = DiscoveryCache(client)
         self._budgets = informers.of(COLLECTION, Budget)
         self._pods = informers.of("/api/v1/pods", Pod)
         self._deployments = informers.of("/apis/apps/v1/deployments", Deployment)
@@ -54,7 +54,11 @@ class DisruptionController(Controller):
     def watch(self, enqueue: Callable[[str], None]) -> None:
         def concerned(pod: Pod) -> list[str]:
             keys = [one.metadata.key for one in self._covering(pod)]
-            return [*keys, _POD + pod.metadata.key] if len(keys) > 1 or _stale_mark(pod) is not None else keys
+            return (
+                [*keys, _POD + pod.metadata.key]
+                if len(keys) > 1 or _stale_disruption_condition(pod) is not None
+                else keys
+            )
 
         self._budgets.add_key_handler(enqueue)
         self._pods.add_key_handler(enqueue, concerned)
@@ -144,7 +148,7 @@ class DisruptionController(Controller):
             text = f'Pod "{meta.namespace}"/"{meta.name}" matches multiple PodDisruptionBudgets.  '
             text += f'Chose "{budgets[0].metadata.name}" arbitrarily.'
             events.append(Event(reference_to("v1", "Pod", meta), "Warning", "MultiplePodDisruptionBudgets", text))
-        if (mark := _stale_mark(pod)) is None:
+        if (mark := _stale_disruption_condition(pod)) is None:
             return Plan([events])
         left = timestamps.parse_or(mark.lastTransitionTime, now) + DELETION_TIMEOUT - now
         if left > 0:
@@ -155,7 +159,7 @@ class DisruptionController(Controller):
         return Plan([[*events, Patch(path, {"metadata": {"uid": meta.uid}, "status": {"conditions": [cleared]}})]])
 
 
-def _stale_mark(pod: Pod) -> Condition | None:
+def _stale_disruption_condition(pod: Pod) -> Condition | None:
     """The condition of an eviction on a pod that nobody has deleted; conditions set by kubelets stay."""
     mark = condition(pod.status.conditions, "DisruptionTarget")
     if mark is None or mark.status != "True" or mark.reason == "TerminationByKubelet":

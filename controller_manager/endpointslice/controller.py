@@ -14,14 +14,14 @@ from functools import partial
 from msgspec.structs import replace
 
 from apimachinery import Obj, timestamps
-from controller_manager.endpointslice import members as membership
+from controller_manager.endpointslice import backend_pods as membership
 from controller_manager.endpointslice import slices, topology
-from controller_manager.endpointslice.slices import Group, Layout
+from controller_manager.endpointslice.slices import Group, SliceChanges
 from controller_manager.garbage_collector.graph import FOREGROUND
-from controller_manager.ownership import OwnerKind
+from controller_manager.ownership import ControllerOwner
 from controller_manager.views import Endpoint, EndpointSlice, Node, Pod, Service, by_node
-from kubeclient.informer import Informer, Informers
-from kubeclient.plan import NOTHING, Announce, Event, Plan
+from kubeclient.informer import Informer, InformerFactory
+from kubeclient.plan import NOTHING, Event, OutcomeEvents, Plan
 from kubeclient.runner import Controller
 from kubeclient.views import TRIGGER_TIME
 
@@ -58,7 +58,7 @@ class EndpointSliceController(Controller):
 
     name = "endpointslice"
 
-    def __init__(self, informers: Informers) -> None:
+    def __init__(self, informers: InformerFactory) -> None:
         self._services = informers.of("/api/v1/services", Service)
         self._pods = informers.of("/api/v1/pods", Pod)
         self._nodes = informers.of("/api/v1/nodes", Node)
@@ -97,7 +97,7 @@ class EndpointSliceController(Controller):
         desired, lost = self._wanted(service, existing)
         layout = slices.lay_out(desired, existing)
         labels, slice_annotations = slices.labels_for(service), {TRIGGER_TIME: timestamps.format(now)}
-        owner = OwnerKind("v1", "Service", service.metadata)
+        owner = ControllerOwner("v1", "Service", service.metadata)
         path = f"/apis/discovery.k8s.io/v1/namespaces/{service.metadata.namespace}/endpointslices"
         about, reason = owner.event_reference(), "FailedToUpdateEndpointSlices"
         start = f"Error updating Endpoint Slices for Service {key}"
@@ -105,13 +105,15 @@ class EndpointSliceController(Controller):
         events = [Event(about, "Warning", reason, f"{start}: {why}")] if lost else []
         events += self._balance(service, about, layout, existing)
         message = f"{start}: failed to create EndpointSlice for Service {key}: {{error}}"
-        announce = Announce(about, failed=(reason, message))
+        announce = OutcomeEvents(about, failed=(reason, message))
         now_is = labels, service.metadata.uid
         stale = [found for found in existing if (found.metadata.labels, slices.owner_of(found)) != now_is]
         batch = slices.writes(layout, stale, partial(slices.body, owner, labels, slice_annotations), path, announce)
         return Plan([batch, events])
 
-    def _balance(self, service: Service, about: Obj, layout: Layout, existing: Sequence[EndpointSlice]) -> list[Event]:
+    def _balance(
+        self, service: Service, about: Obj, layout: SliceChanges, existing: Sequence[EndpointSlice]
+    ) -> list[Event]:
         """Has `topology.py` add the hints, if the Service wants that. Returns what to report."""
         key, families = service.metadata.key, membership.families(service)
         events: list[tuple[str, str]] = []

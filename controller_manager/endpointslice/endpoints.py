@@ -9,13 +9,13 @@ import msgspec
 
 from apimachinery import Obj, timestamps
 from controller_manager import views
-from controller_manager.endpointslice import members as membership
-from controller_manager.endpointslice import node_servers, slices
+from controller_manager.endpointslice import backend_pods as membership
+from controller_manager.endpointslice import host_endpoints, slices
 from controller_manager.endpointslice.controller import COLLECTION, enqueue_services_of, selected
 from controller_manager.endpointslice.mirroring import MAX_ADDRESSES, SKIP
 from controller_manager.endpointslice.slices import HEADLESS
 from controller_manager.endpointslice.subsets import Offer, packed
-from kubeclient.informer import Informers
+from kubeclient.informer import InformerFactory
 from kubeclient.plan import NOTHING, Create, Delete, Plan, Replace
 from kubeclient.runner import Controller
 from kubeclient.views import TRIGGER_TIME
@@ -24,7 +24,7 @@ ENDPOINTS = "/api/v1/endpoints"
 MANAGED_BY = "endpoints.kubernetes.io/managed-by"
 MANAGER = "endpoint-controller"
 OVER_CAPACITY = "endpoints.kubernetes.io/over-capacity"
-_service_on_nodes = partial(slices.service_of, manager=node_servers.MANAGER)
+_service_on_nodes = partial(slices.service_of, manager=host_endpoints.MANAGER)
 
 
 class EndpointsController(Controller):
@@ -32,12 +32,12 @@ class EndpointsController(Controller):
 
     name = "endpoints"
 
-    def __init__(self, informers: Informers) -> None:
+    def __init__(self, informers: InformerFactory) -> None:
         self._services = informers.of("/api/v1/services", views.Service)
         self._pods = informers.of("/api/v1/pods", views.Pod)
         self._endpoints = informers.of(ENDPOINTS, views.Endpoints)
         self._slices = informers.of(COLLECTION, views.EndpointSlice)
-        self._slices.add_index(node_servers.MANAGER, _service_on_nodes)
+        self._slices.add_index(host_endpoints.MANAGER, _service_on_nodes)
         #: Deleted Services, whose Endpoints go as well, whoever has made them.
         self._gone: set[str] = set()
 
@@ -58,7 +58,7 @@ class EndpointsController(Controller):
             if found is not None and (key in self._gone or found.metadata.labels.get(MANAGED_BY) == MANAGER):
                 return Plan([[Delete(found.metadata.path(ENDPOINTS), found.metadata.uid)]])
             return NOTHING
-        on_nodes = self._slices.indexed(node_servers.MANAGER, key)
+        on_nodes = self._slices.indexed(host_endpoints.MANAGER, key)
         if service.spec.type == "ExternalName" or not (service.spec.selector or on_nodes):
             return NOTHING
         labels = {k: v for k, v in service.metadata.labels.items() if k != HEADLESS} | {MANAGED_BY: MANAGER}

@@ -9,9 +9,9 @@ from functools import partial
 from controller_manager.endpointslice import slices
 from controller_manager.endpointslice.controller import COLLECTION
 from controller_manager.endpointslice.subsets import packed
-from controller_manager.ownership import OwnerKind
+from controller_manager.ownership import ControllerOwner
 from controller_manager.views import Endpoint, Endpoints, EndpointSlice, Service
-from kubeclient.informer import Informers
+from kubeclient.informer import InformerFactory
 from kubeclient.plan import NOTHING, Action, Delete, Event, Plan
 from kubeclient.runner import Controller
 from kubeclient.views import TRIGGER_TIME, EndpointConditions
@@ -27,7 +27,7 @@ _service_of = partial(slices.service_of, manager=MANAGER)
 class EndpointSliceMirroringController(Controller):
     name = "endpointslicemirroring"
 
-    def __init__(self, informers: Informers) -> None:
+    def __init__(self, informers: InformerFactory) -> None:
         self._services = informers.of("/api/v1/services", Service)
         self._endpoints = informers.of("/api/v1/endpoints", Endpoints)
         self._slices = informers.of(COLLECTION, EndpointSlice)
@@ -45,13 +45,13 @@ class EndpointSliceMirroringController(Controller):
         path = f"/apis/discovery.k8s.io/v1/namespaces/{namespace}/endpointslices"
         if found is None or service is None or not is_mirrored(found, service):
             return Plan([[Delete(f"{path}/{one.metadata.name}", one.metadata.uid) for one in existing]])
-        desired, invalid, left_out = wanted_of(found)
+        desired, invalid, left_out = desired_endpoints(found)
         meta = found.metadata
         labels = {**meta.labels, slices.SERVICE_NAME: meta.name, slices.MANAGED_BY: MANAGER}
         notes = {k: v for k, v in meta.annotations.items() if k not in (TRIGGER_TIME, LAST_APPLIED)}
         shown = [(one.metadata.labels, one.metadata.annotations, slices.owner_of(one)) for one in existing]
         stale = [one for one, actual in zip(existing, shown, strict=True) if actual != (labels, notes, meta.uid)]
-        build = partial(slices.body, OwnerKind("v1", "Endpoints", meta), labels, notes)
+        build = partial(slices.body, ControllerOwner("v1", "Endpoints", meta), labels, notes)
         batch = slices.writes(slices.lay_out(desired, existing, MAX_ADDRESSES), stale, build, path)
         return Plan([batch, _events(found, invalid, left_out)]) if batch else NOTHING
 
@@ -63,7 +63,7 @@ def is_mirrored(found: Endpoints, service: Service) -> bool:
     return is_wanted and meta.labels.get(SKIP) != "true" and LEADER not in meta.annotations
 
 
-def wanted_of(found: Endpoints) -> tuple[dict[slices.Group, list[Endpoint]], int, int]:
+def desired_endpoints(found: Endpoints) -> tuple[dict[slices.Group, list[Endpoint]], int, int]:
     """Returns the endpoints to mirror by (family, ports), and the counts of invalid and of over-limit addresses."""
     wanted: dict[slices.Group, list[Endpoint]] = {}
     invalid = left_out = 0
@@ -90,7 +90,7 @@ def wanted_of(found: Endpoints) -> tuple[dict[slices.Group, list[Endpoint]], int
 
 
 def _events(found: Endpoints, invalid: int, left_out: int) -> list[Action]:
-    reference = OwnerKind("v1", "Endpoints", found.metadata).event_reference()
+    reference = ControllerOwner("v1", "Endpoints", found.metadata).event_reference()
     many = f"A max of {MAX_ADDRESSES} addresses can be mirrored to EndpointSlices per Endpoints subset."
     warnings = (
         (invalid, "InvalidIPAddress", f"Skipped {invalid} invalid IP addresses when mirroring to EndpointSlices"),

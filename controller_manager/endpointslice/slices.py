@@ -6,10 +6,10 @@ from dataclasses import dataclass, field
 import msgspec
 
 from apimachinery import Obj
-from controller_manager.endpointslice.members import Ports
-from controller_manager.ownership import OwnerKind
+from controller_manager.endpointslice.backend_pods import Ports
+from controller_manager.ownership import ControllerOwner
 from controller_manager.views import Endpoint, EndpointSlice, Service
-from kubeclient.plan import Action, Announce, Create, Delete, Replace
+from kubeclient.plan import Action, Create, Delete, OutcomeEvents, Replace
 
 SERVICE_NAME = "kubernetes.io/service-name"
 MANAGED_BY = "endpointslice.kubernetes.io/managed-by"
@@ -22,7 +22,7 @@ Group = tuple[str, Ports]
 
 
 @dataclass(slots=True)
-class Layout:
+class SliceChanges:
     """The EndpointSlices to create, update and delete.
 
     `changed`: existing slices with their final ports and new endpoints; `created`: the endpoints of new slices.
@@ -39,13 +39,13 @@ def group_of(found: EndpointSlice) -> Group:
 
 def lay_out(
     wanted: Mapping[Group, Sequence[Endpoint]], existing: Iterable[EndpointSlice], limit: int = MAX_ENDPOINTS
-) -> Layout:
+) -> SliceChanges:
     """Assigns the desired endpoints to EndpointSlices.
 
     Existing endpoints stay in their slice. New endpoints go to slices that change anyway, then to slices with room,
     then to new slices.
     """
-    layout = Layout()
+    layout = SliceChanges()
     by_group: dict[Group, list[EndpointSlice]] = {}
     for found in existing:
         by_group.setdefault(group_of(found), []).append(found)
@@ -65,7 +65,7 @@ def lay_out(
 
 
 def _lay_out_group(
-    group: Group, endpoints: Sequence[Endpoint], slices: list[EndpointSlice], limit: int, layout: Layout
+    group: Group, endpoints: Sequence[Endpoint], slices: list[EndpointSlice], limit: int, layout: SliceChanges
 ) -> None:
     unplaced = {identity(e): e for e in endpoints}
     kept: list[tuple[EndpointSlice, list[Endpoint], bool]] = []
@@ -118,7 +118,12 @@ def labels_for(service: Service) -> dict[str, str]:
 
 
 def body(
-    owner: OwnerKind, labels: Obj, notes: Obj, found: EndpointSlice | None, group: Group, endpoints: Sequence[Endpoint]
+    owner: ControllerOwner,
+    labels: Obj,
+    notes: Obj,
+    found: EndpointSlice | None,
+    group: Group,
+    endpoints: Sequence[Endpoint],
 ) -> Obj:
     """Builds an EndpointSlice object. `found` is the existing slice that it replaces, if any."""
     family, ports = group
@@ -138,11 +143,11 @@ def body(
 
 
 def writes(
-    layout: Layout,
+    layout: SliceChanges,
     stale: Iterable[EndpointSlice],
     made: Callable[..., Obj],
     path: str,
-    announce: Announce | None = None,
+    announce: OutcomeEvents | None = None,
 ) -> list[Action]:
     """Returns the API writes that apply `layout`.
 

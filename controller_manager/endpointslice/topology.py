@@ -12,8 +12,8 @@ from collections.abc import Iterable, Mapping
 from msgspec.structs import replace
 
 from apimachinery.quantity import Quantity
-from controller_manager.endpointslice.members import ZONE
-from controller_manager.endpointslice.slices import Layout
+from controller_manager.endpointslice.backend_pods import ZONE
+from controller_manager.endpointslice.slices import SliceChanges
 from controller_manager.views import Endpoint, EndpointSlice, Node, Service, is_true
 from kubeclient.views import ForName, Hints
 
@@ -50,7 +50,9 @@ def is_overloaded(slices: Iterable[EndpointSlice], by_zone: Mapping[str, float])
     return not by_zone or any(hinted[zone] < _least(share, hinted.total()) for zone, share in by_zone.items())
 
 
-def add_hints(layout: Layout, existing: Iterable[EndpointSlice], family: str, by_zone: Mapping[str, float]) -> str:
+def add_hints(
+    layout: SliceChanges, existing: Iterable[EndpointSlice], family: str, by_zone: Mapping[str, float]
+) -> str:
     """Adds hints to the endpoints of one address family, in place; slices that `layout` does not touch become changed
     ones if their hints no longer fit. Returns why there are no hints, or "".
     """

@@ -25,17 +25,17 @@ from msgspec import structs, to_builtins
 from apimachinery import Obj
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
+from component_base.error_isolation import ErrorIsolator
 from component_base.tasks import first_of, for_each
-from component_base.troubles import Troubles
-from controller_manager.garbage_collector.graph import FOREGROUND, ORPHAN, Graph, Vertex, same_place
-from controller_manager.views import DEFINITIONS, AnyObject
+from controller_manager.garbage_collector.graph import FOREGROUND, ORPHAN, OwnerGraph, Vertex, equal_ignoring_version
+from controller_manager.views import CRDS, AnyObject
 from kubeclient import discovery
 from kubeclient.events import EventRecorder, reference_to
 from kubeclient.executor import MAX_SLICE
 from kubeclient.failures import failures
-from kubeclient.informer import Informer, Informers, wait_synced
+from kubeclient.informer import Informer, InformerFactory, wait_synced
 from kubeclient.rest import MERGE, RestClient
-from kubeclient.runner import Syncer
+from kubeclient.runner import ImperativeController
 from kubeclient.views import OwnerReference
 
 log = logging.getLogger(__name__)
@@ -44,23 +44,23 @@ log = logging.getLogger(__name__)
 IGNORED = frozenset({("", "events"), ("events.k8s.io", "events")})
 RESYNC_SECONDS = 30.0
 #: The collector may hear of a change so many seconds late: it watches nearly all objects, and few changes need work.
-REST_SECONDS = 0.1
-NEEDED = frozenset({"delete", "list", "watch"})
+WATCH_DELAY_SECONDS = 0.1
+REQUIRED_VERBS = frozenset({"delete", "list", "watch"})
 
 
-class GarbageCollector(Syncer):
+class GarbageCollector(ImperativeController):
     """Deletes objects whose owners are gone, and carries out foreground and orphan deletion."""
 
     name = "garbage-collector"
 
-    def __init__(self, client: RestClient, clock: Clock, recorder: EventRecorder, shared: Informers) -> None:
+    def __init__(self, client: RestClient, clock: Clock, recorder: EventRecorder, shared: InformerFactory) -> None:
         """Keeps no second copy of collections that `shared` follows for other controllers."""
         self._client = client
         self._clock = clock
         self._recorder = recorder
         self._shared = shared
-        self._troubles = Troubles(self.name)
-        self._graph = Graph()
+        self._troubles = ErrorIsolator(self.name)
+        self._graph = OwnerGraph()
         self._informers = shared.collected
         #: They run those of `_informers` that are not shared.
         self.running: dict[str, asyncio.Task[None]] = {}
@@ -87,13 +87,15 @@ class GarbageCollector(Syncer):
         served = await discovery.resources(self._client, stale, all_versions=True)
         self._graph.served = {(r.api_version, kind): r for r in served for kind in (r.kind, r.kind.lower())}
         preferred = {(r.group, r.plural): r for r in reversed(served)}  # the first of each stays
-        found = {r.collection: r for name, r in preferred.items() if name not in IGNORED and set(r.verbs) >= NEEDED}
+        found = {
+            r.collection: r for name, r in preferred.items() if name not in IGNORED and set(r.verbs) >= REQUIRED_VERBS
+        }
         new = found.keys() - self._informers.keys()
         for path in new:
             informer = self._shared.at(path)
             if informer is None:
                 informer = Informer(
-                    self._client, path, AnyObject, self._clock, metadata_only=True, rest_seconds=REST_SECONDS
+                    self._client, path, AnyObject, self._clock, metadata_only=True, rest_seconds=WATCH_DELAY_SECONDS
                 )
                 self.running[path] = asyncio.ensure_future(informer.run())
             informer.add_handler(partial(self._on_change, path))
@@ -104,7 +106,9 @@ class GarbageCollector(Syncer):
         self._is_listing = False
         for path in self._informers.keys() - found.keys():
             if path.rpartition("/")[0] not in stale:  # a kind whose server does not answer still has its objects
-                self._retire(path, next((self._informers[one] for one in found if same_place(one, path)), None))
+                self._retire(
+                    path, next((self._informers[one] for one in found if equal_ignoring_version(one, path)), None)
+                )
         # Check objects again whose owner had an unknown kind: it may be known now, and the owner deleted.
         again, self._unresolved = self._unresolved, set()
         for uid in again:
@@ -113,7 +117,7 @@ class GarbageCollector(Syncer):
     def _retire(self, path: str, successor: Informer[AnyObject] | None) -> None:
         """Stops watching a version, unless no other shows its objects: their owners would not wait for them then."""
         *_, group, _, plural = path.split("/")
-        is_defined = DEFINITIONS in self._informers and self._informers[DEFINITIONS].get(f"{plural}.{group}")
+        is_defined = CRDS in self._informers and self._informers[CRDS].get(f"{plural}.{group}")
         if len(self._informers[path]) and (is_defined if successor is None else not successor.synced.is_set()):
             return
         del self._informers[path]
@@ -154,7 +158,7 @@ class GarbageCollector(Syncer):
         if vertex.orphans_dependents:
             # A dependent that a late watch has not shown yet would keep its reference, and so be deleted.
             begun = self._clock.monotonic()
-            vertex.complete_at = vertex.complete_at or begun + 2 * REST_SECONDS
+            vertex.complete_at = vertex.complete_at or begun + 2 * WATCH_DELAY_SECONDS
             if begun < vertex.complete_at:
                 return vertex.complete_at - begun
             await for_each(list(vertex.dependents), partial(self._orphan, key), MAX_SLICE)
@@ -197,7 +201,7 @@ class GarbageCollector(Syncer):
             gone = {owner.uid for owner in (*dangling, *waiting)}
             await self._write(vertex, "ownerReferences", [owner for owner in solid if owner.uid not in gone])
             return
-        if waiting and self._graph.closes_a_circle(vertex):
+        if waiting and self._graph.is_in_blocking_cycle(vertex):
             free = [structs.replace(o, blockOwnerDeletion=o.blockOwnerDeletion and False) for o in vertex.owners]
             await self._write(vertex, "ownerReferences", free)
             return  # the change will enqueue it again
@@ -215,7 +219,7 @@ class GarbageCollector(Syncer):
         above = self._graph.vertices.get(owner.uid)
         if above is not None and self._graph.names(vertex, owner, above):
             return False
-        if above is not None and same_place(above.absent_at, path):
+        if above is not None and equal_ignoring_version(above.absent_at, path):
             return True
         found = await _unless_gone(self._client.get(path))
         if (found.get("metadata") or {}).get("uid") == owner.uid:

@@ -54,7 +54,7 @@ class Vertex(Struct, gc=False):
         return self.is_deleting and ORPHAN in self.meta.finalizers
 
 
-class Graph:
+class OwnerGraph:
     """The graph of ownerReferences. `observe` and `forget` return the UIDs to enqueue after the change."""
 
     def __init__(self) -> None:
@@ -105,7 +105,11 @@ class Graph:
     def names(self, vertex: Vertex, owner: OwnerReference, above: Vertex) -> bool:
         """Returns whether an ownerReference matches the observed owner `above` in group, kind, name and namespace."""
         resource = self.served.get((owner.apiVersion, owner.kind))
-        if resource is None or not same_place(resource.collection, above.collection) or owner.name != above.meta.name:
+        if (
+            resource is None
+            or not equal_ignoring_version(resource.collection, above.collection)
+            or owner.name != above.meta.name
+        ):
             return False
         return above.meta.namespace in ("", vertex.meta.namespace)
 
@@ -155,7 +159,7 @@ class Graph:
         """The dependents that block the foreground deletion of their owner."""
         return [one for one in map(self.vertices.__getitem__, vertex.dependents) if vertex.uid in _blocked(one)]
 
-    def closes_a_circle(self, vertex: Vertex) -> bool:
+    def is_in_blocking_cycle(self, vertex: Vertex) -> bool:
         """Returns whether the object is part of a cycle of blockOwnerDeletion references in foreground deletion."""
         seen, left = set[str](), [vertex]
         while left and vertex.uid not in seen:
@@ -165,7 +169,7 @@ class Graph:
         return vertex.uid in seen
 
 
-def same_place(path: str, other: str) -> bool:
+def equal_ignoring_version(path: str, other: str) -> bool:
     """Whether two REST paths differ at most in the version of their group."""
     return path == other or _VERSION.sub(r"\1", path) == _VERSION.sub(r"\1", other)
 

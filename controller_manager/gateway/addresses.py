@@ -16,14 +16,14 @@ import msgspec
 
 from apimachinery import Obj
 from controller_manager.endpointslice.slices import MANAGED_BY, SERVICE_NAME
-from controller_manager.gateway.decision import GatewayState
 from controller_manager.gateway.references import Problem
-from controller_manager.ingress.controller import addresses_of, front_spec
+from controller_manager.gateway.route_attachment import GatewayState
+from controller_manager.ingress.controller import addresses_of, proxy_service_spec
 from controller_manager.ingress.published import GATEWAY_SOURCE
-from controller_manager.load_balancer.controller import complaint
+from controller_manager.load_balancer.controller import failure_message
 from controller_manager.views import Endpoint, EndpointSlice, Service
-from kubeclient.agreements import routes
-from kubeclient.agreements.routes import HTTP_PORT, HTTPS_PORT, NAMESPACE, OTHER_PORTS, SERVICE, BackendShare
+from kubeclient.contracts import routes
+from kubeclient.contracts.routes import HTTP_PORT, HTTPS_PORT, NAMESPACE, OTHER_PORTS, SERVICE, WeightedBackend
 from kubeclient.views import Meta
 
 MANAGER, OURS = "gateway.skiff", "app.kubernetes.io/managed-by"
@@ -35,7 +35,7 @@ COMMON = {80: HTTP_PORT, 443: HTTPS_PORT}
 
 
 @dataclass(slots=True)
-class FrontService:
+class GatewayService:
     """A LoadBalancer Service that exposes Gateway listeners.
 
     `ports` maps each TCP port to the proxies' host port, 0 if none is free. `udp` maps each UDP port to its backends.
@@ -44,7 +44,7 @@ class FrontService:
     name: str
     address: str = ""
     ports: dict[int, int] = field(default_factory=dict)
-    udp: dict[int, list[BackendShare]] = field(default_factory=dict)
+    udp: dict[int, list[WeightedBackend]] = field(default_factory=dict)
     labels: dict[str, str] = field(default_factory=dict)
     annotations: dict[str, str] = field(default_factory=dict)
 
@@ -52,7 +52,7 @@ class FrontService:
         ports = [{"name": f"tcp-{port}", "port": port, "targetPort": at} for port, at in self.ports.items() if at]
         # A named port has no endpoints but those of `udp_slices`.
         ports += [{"name": f"udp-{port}", "port": port, "targetPort": "udp", "protocol": "UDP"} for port in self.udp]
-        spec = {**front_spec(ports, "Cluster" if self.udp else "Local"), "loadBalancerIP": self.address or None}
+        spec = {**proxy_service_spec(ports, "Cluster" if self.udp else "Local"), "loadBalancerIP": self.address or None}
         labels = {**self.labels, OURS: MANAGER}
         metadata = {"name": self.name, "namespace": NAMESPACE, "labels": labels, "annotations": self.annotations}
         return {"metadata": metadata, "spec": spec}
@@ -65,7 +65,7 @@ def name_of(gateway: str) -> str:
 
 def fronts(
     states: Iterable[GatewayState], present: Mapping[str, Service], is_shared: bool
-) -> dict[str, list[FrontService]]:
+) -> dict[str, list[GatewayService]]:
     """Returns each Gateway's desired LoadBalancer Services, keeping the host ports of the `present` Services."""
     kept = {
         (name, port.port): port.targetPort
@@ -74,7 +74,7 @@ def fronts(
         if isinstance(port.targetPort, int) and port.targetPort in OTHER_PORTS
     }
     free = iter(sorted(set(OTHER_PORTS) - set(kept.values())))
-    shared: dict[str, FrontService] = {}
+    shared: dict[str, GatewayService] = {}
     found = {}
     for state in states:
         meta, spec = state.gateway.metadata, state.gateway.spec
@@ -88,25 +88,25 @@ def fronts(
         if is_shared:
             for port in tcp:
                 name = SERVICE if port in COMMON else f"gateway-port-{port}"
-                mine.append(shared.setdefault(name, FrontService(name)))
+                mine.append(shared.setdefault(name, GatewayService(name)))
                 if port not in mine[-1].ports:
                     mine[-1].ports[port] = COMMON.get(port) or kept.get((name, port)) or next(free, 0)
             for port, shares in udp.items():
                 name = f"gateway-udp-port-{port}"
-                mine.append(shared.setdefault(name, FrontService(name, udp={port: shares})))
+                mine.append(shared.setdefault(name, GatewayService(name, udp={port: shares})))
         elif udp or tcp:
             ports = {port: kept.get((base, port)) or next(free, 0) for port in tcp}
             labels = {**spec.infrastructure.get("labels", {}), GATEWAY_NAME: meta.name[:63].rstrip("-.")}
             notes = {**spec.infrastructure.get("annotations", {}), GATEWAY_SOURCE: meta.key}
             for number, address in enumerate([one["value"] for one in spec.addresses if one.get("value")] or [""]):
                 name = f"{base}-{number}" if number else base
-                mine.append(FrontService(name, address, ports, udp, labels, notes))
+                mine.append(GatewayService(name, address, ports, udp, labels, notes))
         found[meta.key] = mine
     return found
 
 
 def assigned(
-    state: GatewayState, mine: Sequence[FrontService], present: Mapping[str, Service]
+    state: GatewayState, mine: Sequence[GatewayService], present: Mapping[str, Service]
 ) -> tuple[list[str], Problem | None]:
     """Returns the Gateway's addresses, and a (reason, message) if any are missing."""
     services = [present[one.name] for one in mine if one.name in present]
@@ -119,13 +119,13 @@ def assigned(
         addresses = [address for address in addresses if not requested or address in requested]
     if any(0 in one.ports.values() for one in mine):
         return addresses, ("NoResources", f"all {len(OTHER_PORTS)} ports that nodes have for Gateways are in use")
-    text = next(filter(None, map(complaint, services)), "the load balancer has given no address yet")
+    text = next(filter(None, map(failure_message, services)), "the load balancer has given no address yet")
     if lacking := [address for address in requested if address not in addresses]:
         return addresses, ("AddressNotUsable", f"{lacking[0]} cannot be used: {text}")
     return addresses, None if addresses else ("AddressNotAssigned", text)
 
 
-def udp_slices(front: FrontService, behind: Callable[[str], Iterable[EndpointSlice]]) -> Iterator[Obj]:
+def udp_slices(front: GatewayService, behind: Callable[[str], Iterable[EndpointSlice]]) -> Iterator[Obj]:
     """Yields the EndpointSlices that send a Gateway's UDP ports directly to their weighted backends.
 
     `behind` returns a backend Service's slices by its key.

@@ -15,22 +15,22 @@ from msgspec.structs import replace
 from apimachinery import Obj
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
+from component_base.error_isolation import ErrorIsolator
 from component_base.tasks import first_of, wait_at_most
-from component_base.troubles import Troubles
 from controller_manager.endpointslice.controller import COLLECTION as SLICES
 from controller_manager.endpointslice.slices import service_of
 from controller_manager.gateway import addresses, statuses
 from controller_manager.gateway.addresses import name_of
-from controller_manager.gateway.decision import Decision, decide, document
 from controller_manager.gateway.events import warnings
-from controller_manager.gateway.kinds import GROUP, ROOT, Gateway, Other, Route
-from controller_manager.gateway.references import References
-from controller_manager.ingress.certificates import ExpiryCheck, Pairs
+from controller_manager.gateway.kinds import GROUP, ROOT, Gateway, Route, UntypedResource
+from controller_manager.gateway.references import ReferenceResolver
+from controller_manager.gateway.route_attachment import ResolvedGateways, decide, document
+from controller_manager.ingress.certificates import ExpiryCheck, KeyPairCache
 from controller_manager.ingress.controller import SECRETS, SERVICES
 from controller_manager.ingress.host_owners import Published, fitting
 from controller_manager.ingress.published import GATEWAY_SOURCE, SHARED, PublishedDocuments
-from controller_manager.views import DEFINITIONS, AnyObject, ConfigMap, EndpointSlice, Namespace, Secret, Service
-from kubeclient.agreements.routes import (
+from controller_manager.views import CRDS, AnyObject, ConfigMap, EndpointSlice, Namespace, Secret, Service
+from kubeclient.contracts.routes import (
     GATEWAY_CONTROLLER,
     MAX_BYTES,
     NAMESPACE,
@@ -40,7 +40,7 @@ from kubeclient.agreements.routes import (
     size,
 )
 from kubeclient.failures import failures
-from kubeclient.informer import Informer, Informers, wait_synced
+from kubeclient.informer import Informer, InformerFactory, wait_synced
 from kubeclient.plan import Action, Batches, Create, Delete, Patch, Plan, merge_status, soonest
 from kubeclient.rest import MERGE, RestClient
 from kubeclient.runner import Controller
@@ -49,16 +49,20 @@ from kubeclient.runner import Controller
 ALL = "gateways"
 ROUTES = {f"{kind.lower()}s": kind for kind in ("HTTPRoute", "GRPCRoute", "TLSRoute", "TCPRoute", "UDPRoute")}
 #: What is watched always, and what with a Gateway.
-FIRST: dict[str, type] = {"gatewayclasses": Other, "gateways": Gateway}
-MORE: dict[str, type] = {"listenersets": Gateway, "referencegrants": Other, "backendtlspolicies": Other}
+ALWAYS_WATCHED: dict[str, type] = {"gatewayclasses": UntypedResource, "gateways": Gateway}
+MORE: dict[str, type] = {
+    "listenersets": Gateway,
+    "referencegrants": UntypedResource,
+    "backendtlspolicies": UntypedResource,
+}
 MORE |= dict.fromkeys(ROUTES, Route)
 CONFIG_MAPS = "/api/v1/configmaps"
-PIECES = f"/apis/discovery.k8s.io/v1/namespaces/{NAMESPACE}/endpointslices"
+OWN_SLICES = f"/apis/discovery.k8s.io/v1/namespaces/{NAMESPACE}/endpointslices"
 #: An annotation of what is made for Gateways: a hash of what was written, then `labels:KEY` and `annotations:KEY` for
 #: each of these. Others add their own, which must stay.
-MADE = "skiff.dev/made-from"
+APPLIED_ANNOTATION = "skiff.dev/made-from"
 #: How often to see whether the cluster has more of these kinds; the first one is heard of.
-LOOK_SECONDS = 60.0
+DISCOVERY_SECONDS = 60.0
 #: Statuses are written when the proxies had so long for the last change, or at least for the first of many.
 SETTLE_SECONDS, MAX_WAIT_SECONDS = 1.0, 5.0
 
@@ -66,7 +70,7 @@ SETTLE_SECONDS, MAX_WAIT_SECONDS = 1.0, 5.0
 class GatewayController(Controller):
     name = "gateway"
 
-    def __init__(self, informers: Informers, client: RestClient, clock: Clock, *, is_shared: bool) -> None:
+    def __init__(self, informers: InformerFactory, client: RestClient, clock: Clock, *, is_shared: bool) -> None:
         """`is_shared`: Services get the nodes' addresses, and so all Gateways the same ones."""
         self._informers = informers
         self._client = client
@@ -77,7 +81,7 @@ class GatewayController(Controller):
         self._namespaces = informers.of("/api/v1/namespaces", Namespace)
         self._slices = informers.of(SLICES, EndpointSlice)
         self._slices.add_index("service", service_of)
-        self._definition = informers.of(DEFINITIONS, AnyObject, f"gatewayclasses.{GROUP}")
+        self._definition = informers.of(CRDS, AnyObject, f"gatewayclasses.{GROUP}")
         #: The informers started on demand, by plural or path, and their tasks.
         self._late: dict[str, Informer[Any]] = {}
         self.running: dict[str, asyncio.Task[None]] = {}
@@ -87,11 +91,11 @@ class GatewayController(Controller):
         self._changed = self._since = 0.0
         #: The resources whose informers have had time to sync.
         self._watched: Set[str] = frozenset()
-        self._pairs = Pairs()
+        self._pairs = KeyPairCache()
         self._documents = PublishedDocuments()
         #: The warnings that are reported already and still true, as the object's UID and the message.
         self._reported: Set[tuple[str, str]] = frozenset()
-        self._troubles = Troubles(self.name)
+        self._troubles = ErrorIsolator(self.name)
         self._is_new = asyncio.Event()
         self._enqueue: Callable[[str], None] = lambda key: None
 
@@ -109,7 +113,7 @@ class GatewayController(Controller):
         is_ours = is_published and bool(self._late)
         if is_ours or (path, key) in self._asked or path.startswith(ROOT):
             self._enqueue(ALL)
-        if path in (DEFINITIONS, *(f"{ROOT}/{name}" for name in FIRST)):
+        if path in (CRDS, *(f"{ROOT}/{name}" for name in ALWAYS_WATCHED)):
             self._is_new.set()
 
     # -- The kinds
@@ -124,7 +128,7 @@ class GatewayController(Controller):
             except failures() as error:  # if the apiserver does not answer, the kinds are still there
                 if isinstance(error, StatusError) and error.code == 404:
                     served = set()
-            wanted = {name: f"{ROOT}/{name}" for name in FIRST if name in served}
+            wanted = {name: f"{ROOT}/{name}" for name in ALWAYS_WATCHED if name in served}
             # The garbage collector may use these watches, too, so they go on without Gateways.
             if self._ours() or CONFIG_MAPS in self.running:
                 wanted |= {name: f"{ROOT}/{name}" for name in MORE if name in served} | {CONFIG_MAPS: CONFIG_MAPS}
@@ -132,15 +136,15 @@ class GatewayController(Controller):
                 self.running.pop(name).cancel()
             for name, path in wanted.items():
                 if name not in self._late:
-                    self._late[name] = self._informers.of(path, {**FIRST, **MORE}.get(name, ConfigMap))
+                    self._late[name] = self._informers.of(path, {**ALWAYS_WATCHED, **MORE}.get(name, ConfigMap))
                     self._hear(self._late[name])
                 if name not in self.running:
                     self.running[name] = asyncio.ensure_future(self._late[name].run())
             # One that cannot be listed, as without its conversion webhook, must not block the others.
-            await first_of(wait_synced([self._late[name] for name in wanted]), asyncio.sleep(LOOK_SECONDS))
+            await first_of(wait_synced([self._late[name] for name in wanted]), asyncio.sleep(DISCOVERY_SECONDS))
             self._watched = wanted.keys()
             self._enqueue(ALL)
-            await wait_at_most(LOOK_SECONDS, self._is_new, self._clock)
+            await wait_at_most(DISCOVERY_SECONDS, self._is_new, self._clock)
 
     def _all(self, plural: str) -> list[Any]:
         return self._late[plural].values() if plural in self.running else []
@@ -150,7 +154,7 @@ class GatewayController(Controller):
         names = {one.metadata.name for one in self._classes()}
         return [one for one in self._all("gateways") if one.spec.gatewayClassName in names]
 
-    def _classes(self) -> list[Other]:
+    def _classes(self) -> list[UntypedResource]:
         return [one for one in self._all("gatewayclasses") if one.spec["controllerName"] == GATEWAY_CONTROLLER]
 
     # -- The decision
@@ -168,7 +172,7 @@ class GatewayController(Controller):
 
     def reconcile(self, key: str, now: float) -> Plan:
         # Without one of them, as while an apiserver starts, it would seem that there are no Gateways of ours.
-        if not all(name in self.running and self._late[name].synced.is_set() for name in FIRST):
+        if not all(name in self.running and self._late[name].synced.is_set() for name in ALWAYS_WATCHED):
             return Plan()
         apart: list[Batches] = [
             [_status(f"{ROOT}/gatewayclasses", one, statuses.gateway_class(one, now))] for one in self._classes()
@@ -196,7 +200,7 @@ class GatewayController(Controller):
         for front in wanted.values():
             is_used = bool(front.udp) or any(front.ports.values())
             desired += [(SERVICES, front.body())] if is_used and front.name != SERVICE else []
-            desired += [(PIECES, body) for body in addresses.udp_slices(front, self._behind)]
+            desired += [(OWN_SLICES, body) for body in addresses.udp_slices(front, self._behind)]
         if changes := list(self._keep(desired)):
             self._changed, self._since = now, self._since or now
         wait = min(self._changed + SETTLE_SECONDS, self._since + MAX_WAIT_SECONDS) - now
@@ -211,10 +215,10 @@ class GatewayController(Controller):
     def _routes(self) -> dict[str, list[Route]]:
         return {kind: self._all(plural) for plural, kind in ROUTES.items()}
 
-    def _decide(self) -> tuple[Decision, References]:
+    def _decide(self) -> tuple[ResolvedGateways, ReferenceResolver]:
         self._asked = set()
         namespace = self._asking(self._namespaces)
-        references = References(
+        references = ReferenceResolver(
             self._asking(self._services),
             self._asking(self._secrets),
             self._asking(self._late[CONFIG_MAPS]),
@@ -237,7 +241,7 @@ class GatewayController(Controller):
         self._pairs.forget_others()
         return decision, references
 
-    def _new_events(self, decision: Decision, expiry: ExpiryCheck) -> list[Action]:
+    def _new_events(self, decision: ResolvedGateways, expiry: ExpiryCheck) -> list[Action]:
         events = {(one.reference["uid"], one.message): one for one in warnings(decision, self._routes(), expiry)}
         reported, self._reported = self._reported, events.keys()
         return [event for key, event in events.items() if key not in reported]
@@ -250,26 +254,32 @@ class GatewayController(Controller):
         """Creates, changes and deletes what is made for Gateways in the proxies' namespace: collections and bodies."""
         present = {
             (collection, one.metadata.name): one.metadata
-            for collection, informer in ((SECRETS, self._secrets), (SERVICES, self._services), (PIECES, self._slices))
+            for collection, informer in (
+                (SECRETS, self._secrets),
+                (SERVICES, self._services),
+                (OWN_SLICES, self._slices),
+            )
             for one in informer.in_namespace(NAMESPACE)
-            if MADE in one.metadata.annotations
+            if APPLIED_ANNOTATION in one.metadata.annotations
         }
         for collection, body in wanted:
             digest = hashlib.sha256(msgspec.json.encode(body)).hexdigest()
             given = {part: dict(body["metadata"].get(part, {})) for part in ("labels", "annotations")}
-            given["annotations"][MADE] = " ".join([digest, *(f"{part}:{key}" for part in given for key in given[part])])
+            given["annotations"][APPLIED_ANNOTATION] = " ".join(
+                [digest, *(f"{part}:{key}" for part in given for key in given[part])]
+            )
             body = {**body, "metadata": {**body["metadata"], **given}}
             found = present.pop((collection, body["metadata"]["name"]), None)
             if found is None:
                 yield [[Create(collection, body)]]
-            elif found.annotations[MADE] != given["annotations"][MADE]:
-                for part, _, key in (word.partition(":") for word in found.annotations[MADE].split()[1:]):
+            elif found.annotations[APPLIED_ANNOTATION] != given["annotations"][APPLIED_ANNOTATION]:
+                for part, _, key in (word.partition(":") for word in found.annotations[APPLIED_ANNOTATION].split()[1:]):
                     given.get(part, {}).setdefault(key, None)
                 yield [[Patch(f"{collection}/{found.name}", body, MERGE)]]
         for (collection, name), found in present.items():
             yield [[Delete(f"{collection}/{name}", found.uid)]]
 
-    def _tell(self, decision: Decision, references: References, now: float) -> Iterable[Batches]:
+    def _tell(self, decision: ResolvedGateways, references: ReferenceResolver, now: float) -> Iterable[Batches]:
         """The statuses of all others."""
         for key, (one, parent) in decision.sets.items():
             with self._troubles.of(f"status of listenersets {key}"):

@@ -2,16 +2,16 @@
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from controller_manager.gateway.decision import Decision
 from controller_manager.gateway.kinds import GROUP, Gateway, Route
+from controller_manager.gateway.route_attachment import ResolvedGateways
 from controller_manager.ingress.certificates import ExpiryCheck
 from controller_manager.ingress.host_owners import NOT_SHARED, STILL_SHARED
-from kubeclient.agreements.nginx import UNENFORCEABLE
+from kubeclient.contracts.nginx import UNENFORCEABLE
 from kubeclient.events import reference_to
 from kubeclient.plan import Event
 
 
-def warnings(decision: Decision, routes: Mapping[str, Iterable[Route]], expiry: ExpiryCheck) -> Iterator[Event]:
+def warnings(decision: ResolvedGateways, routes: Mapping[str, Iterable[Route]], expiry: ExpiryCheck) -> Iterator[Event]:
     """Yields an event for each expired certificate, contested host and closed route. `routes` are by kind."""
     for state in decision.gateways.values():
         for message in state.notices:

@@ -11,8 +11,8 @@ from controller_manager.gateway.kinds import GROUP, Gateway, Listener, Route
 from controller_manager.gateway.listeners import Labels, ListenerState, intersect, selects
 from controller_manager.ingress.certificates import sni_names
 from controller_manager.ingress.host_owners import HostOwners, HostRequest, Published, is_solver, solves_for_all
-from kubeclient.agreements.host_names import SHARE_HOSTS, HostClaim, listed_namespaces, overlapping, pattern
-from kubeclient.agreements.routes import SiteCertificate
+from kubeclient.contracts.host_names import SHARE_HOSTS, HostClaim, listed_namespaces, overlapping, pattern
+from kubeclient.contracts.routes import SiteCertificate
 
 #: A Gateway or ListenerSet, and its Gateway.
 Parent = tuple[Gateway, Gateway]

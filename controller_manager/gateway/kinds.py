@@ -38,7 +38,7 @@ class ObjectRef(Struct, frozen=True):
 # -- Gateways and their listeners
 
 
-class Other(Struct, frozen=True):
+class UntypedResource(Struct, frozen=True):
     """A GatewayClass, ReferenceGrant or BackendTLSPolicy."""
 
     metadata: Meta

@@ -10,9 +10,9 @@ from dataclasses import dataclass, field
 import msgspec
 
 from controller_manager.gateway.kinds import ClientValidation, FromNamespaces, Gateway, Listener, RouteKind
-from controller_manager.gateway.references import Origin, Problem, References, Unresolved
+from controller_manager.gateway.references import Problem, ReferenceResolver, Referrer, UnresolvedRefError
 from controller_manager.gateway.rules import Ranked
-from kubeclient.agreements.routes import ClientCheck, SiteCertificate
+from kubeclient.contracts.routes import ClientCertValidation, SiteCertificate
 
 _HTTP = ("HTTPRoute", "GRPCRoute")
 #: The routes for each protocol.
@@ -23,7 +23,7 @@ _CLASHES = {"HostnameConflict": "for the same host", "ProtocolConflict": "with a
 #: The labels of a namespace.
 Labels = Callable[[str], dict[str, str]]
 #: A port, whether it is one of UDP, and a host there; None for any of its listeners, whose protocols all agree.
-Place = tuple[int, bool, str | None]
+ListenerKey = tuple[int, bool, str | None]
 
 
 @dataclass(slots=True)
@@ -38,7 +38,7 @@ class ListenerState:
     certificates: tuple[SiteCertificate, ...] = ()
     #: The PEM of the certificates, by the name of the Secret.
     secrets: dict[str, str] = field(default_factory=dict)
-    clients: ClientCheck | None = None
+    clients: ClientCertValidation | None = None
     attached: int = 0
     #: Its rules by host.
     sites: dict[str, list[Ranked]] = field(default_factory=dict)
@@ -65,11 +65,11 @@ def selects(wanted: FromNamespaces, owner: Gateway, namespace: str, labels: Labe
     return wanted.where == "All" or (wanted.where == "Same" and namespace == owner.metadata.namespace)
 
 
-def judge(
+def validate_listeners(
     owner: Gateway,
     gateway: Gateway,
-    taken: dict[Place, ListenerState],
-    references: References,
+    taken: dict[ListenerKey, ListenerState],
+    references: ReferenceResolver,
     denial: Callable[[str], str],
 ) -> list[ListenerState]:
     """Validates the listeners of a Gateway or ListenerSet. Adds accepted listeners to `taken`, which holds earlier
@@ -92,11 +92,11 @@ def judge(
     return new
 
 
-def _places(spec: Listener) -> list[Place]:
+def _places(spec: Listener) -> list[ListenerKey]:
     return [(spec.port, spec.protocol == "UDP", host) for host in (None, spec.hostname.lower())]
 
 
-def share(gateways: Iterable[Sequence[ListenerState]]) -> None:
+def reject_shared_port_conflicts(gateways: Iterable[Sequence[ListenerState]]) -> None:
     """Rejects listeners whose port or host conflicts among Gateways with shared addresses. Pass the oldest first."""
     users: dict[tuple[int, bool], tuple[str, int]] = {(80, False): ("HTTP", 0), (443, False): ("HTTPS", 0)}  # Ingresses
     hosts: dict[tuple[int, str], object] = {(443, ""): ("terminate", "HTTPS", None)}  # Ingresses, too
@@ -131,9 +131,9 @@ def _conflict(one: ListenerState, others: Sequence[ListenerState]) -> str:
     return ""
 
 
-def _check(one: ListenerState, gateway: Gateway, references: References) -> None:
+def _check(one: ListenerState, gateway: Gateway, references: ReferenceResolver) -> None:
     spec = one.spec
-    origin = Origin("Gateway" if one.owner is gateway else "ListenerSet", one.owner.metadata.namespace)
+    origin = Referrer("Gateway" if one.owner is gateway else "ListenerSet", one.owner.metadata.namespace)
     if spec.protocol not in KINDS:
         one.refused = "UnsupportedProtocol", f"{spec.protocol} is none of {', '.join(KINDS)}"
         return
@@ -152,15 +152,15 @@ def _check(one: ListenerState, gateway: Gateway, references: References) -> None
             hosts = (spec.hostname,) if spec.hostname else ()
             pem = one.secrets[ref.name] = references.certificate(ref, origin)
             one.certificates += (SiteCertificate(pem, hosts),)
-        except Unresolved as error:
+        except UnresolvedRefError as error:
             one.unresolved = error.problem
     validation = client_validation(gateway, spec.port) if spec.protocol == "HTTPS" else None
     if validation is not None:
-        gateway_origin = Origin("Gateway", gateway.metadata.namespace)
+        gateway_origin = Referrer("Gateway", gateway.metadata.namespace)
         refs = validation.caCertificateRefs
         pem, problem = references.authorities(refs, gateway_origin, "InvalidCACertificateKind")
         one.unresolved = problem or one.unresolved
-        one.clients = ClientCheck(pem, validation.mode == "AllowValidOnly")
+        one.clients = ClientCertValidation(pem, validation.mode == "AllowValidOnly")
         if not pem:
             one.refused = "NoValidCACertificate", problem[1] if problem else "caCertificateRefs is empty"
 

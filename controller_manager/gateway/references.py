@@ -11,17 +11,17 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from msgspec.structs import replace
 
-from component_base.troubles import Troubles
-from controller_manager.gateway.kinds import GROUP, ObjectRef, Other
+from component_base.error_isolation import ErrorIsolator
+from controller_manager.gateway.kinds import GROUP, ObjectRef, UntypedResource
 from controller_manager.ingress.routing import PROTOCOLS
 from controller_manager.views import ConfigMap, Secret, Service
-from kubeclient.agreements.routes import NOBODY, BackendTls, RouteBackend
+from kubeclient.contracts.routes import INVALID_BACKEND, BackendTls, RouteBackend
 
 #: Reason and message of a condition.
 Problem = tuple[str, str]
 
 
-class Unresolved(Exception):
+class UnresolvedRefError(Exception):
     """A reference cannot be resolved. `problem` is the reason and message for the `ResolvedRefs` condition."""
 
     def __init__(self, reason: str, message: str) -> None:
@@ -30,7 +30,7 @@ class Unresolved(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Origin:
+class Referrer:
     """The kind and namespace of the object that holds a reference."""
 
     kind: str
@@ -41,14 +41,14 @@ class Origin:
 class PolicyState:
     """A validated BackendTLSPolicy. `tls` is None if it cannot be applied; requests then fail."""
 
-    policy: Other
+    policy: UntypedResource
     tls: BackendTls | None
     accepted: Problem | None = None
     resolved: Problem | None = None
 
 
 @dataclass(frozen=True)
-class References:
+class ReferenceResolver:
     """Resolves Gateway API references, through lookup functions that take `namespace/name`."""
 
     service: Callable[[str], Service | None]
@@ -56,9 +56,9 @@ class References:
     config_map: Callable[[str], ConfigMap | None]
     #: PEM from a Secret's data. Raises ValueError that says what is wrong.
     chain_and_key: Callable[[Mapping[str, str]], str]
-    grants: Sequence[Other] = ()
-    policies: Sequence[Other] = ()
-    troubles: Troubles = field(default_factory=lambda: Troubles("Gateways"))
+    grants: Sequence[UntypedResource] = ()
+    policies: Sequence[UntypedResource] = ()
+    troubles: ErrorIsolator = field(default_factory=lambda: ErrorIsolator("Gateways"))
     #: The Gateways whose routes lead to a Service.
     reached: dict[str, set[str]] = field(default_factory=dict)
 
@@ -73,34 +73,34 @@ class References:
             for to in grant.spec.get("to", ())
         }
 
-    def _at(self, ref: ObjectRef, origin: Origin) -> str:
-        """The key of the object. Raises Unresolved if another namespace does not allow the reference."""
+    def _at(self, ref: ObjectRef, origin: Referrer) -> str:
+        """The key of the object. Raises UnresolvedRefError if another namespace does not allow the reference."""
         namespace = ref.namespace or origin.namespace
         wanted = ((origin.kind, origin.namespace, namespace, ref.group, ref.kind, name) for name in ("", ref.name))
         if namespace != origin.namespace and self._granted.isdisjoint(wanted):
             text = f"no ReferenceGrant in namespace {namespace} allows {ref.kind} {ref.name} for {origin.kind}s"
-            raise Unresolved("RefNotPermitted", f"{text} of namespace {origin.namespace}")
+            raise UnresolvedRefError("RefNotPermitted", f"{text} of namespace {origin.namespace}")
         return f"{namespace}/{ref.name}"
 
-    def certificate(self, ref: ObjectRef, origin: Origin, reason: str = "InvalidCertificateRef") -> str:
-        """Returns the PEM certificate chain and key of a referenced Secret. Raises `Unresolved`."""
+    def certificate(self, ref: ObjectRef, origin: Referrer, reason: str = "InvalidCertificateRef") -> str:
+        """Returns the PEM certificate chain and key of a referenced Secret. Raises `UnresolvedRefError`."""
         if (ref.group, ref.kind) != ("", "Secret"):
-            raise Unresolved(reason, f"a certificate is in a Secret, and not in a {ref.kind}")
+            raise UnresolvedRefError(reason, f"a certificate is in a Secret, and not in a {ref.kind}")
         secret = self.secret(key := self._at(ref, origin))
         if secret is None:
-            raise Unresolved(reason, f"Secret {key} does not exist")
+            raise UnresolvedRefError(reason, f"Secret {key} does not exist")
         try:
             return self.chain_and_key(secret.data)
         except ValueError as error:
-            raise Unresolved(reason, f"Secret {key}: {error}") from error
+            raise UnresolvedRefError(reason, f"Secret {key}: {error}") from error
 
-    def authorities(self, refs: Iterable[ObjectRef], origin: Origin, kind_reason: str) -> tuple[str, Problem | None]:
+    def authorities(self, refs: Iterable[ObjectRef], origin: Referrer, kind_reason: str) -> tuple[str, Problem | None]:
         """Returns the PEM bundle of all readable CA ConfigMaps, and the error of an unreadable reference, if any."""
         found, problem = [], None
         for ref in refs:
             try:
                 if (ref.group, ref.kind) != ("", "ConfigMap"):
-                    raise Unresolved(kind_reason, f"authorities are in a ConfigMap, and not in a {ref.kind}")
+                    raise UnresolvedRefError(kind_reason, f"authorities are in a ConfigMap, and not in a {ref.kind}")
                 config_map = self.config_map(key := self._at(ref, origin))
                 text = config_map.data.get("ca.crt", "") if config_map is not None else ""
                 try:  # written anew, so that nothing else gets into a proxy's files
@@ -108,26 +108,26 @@ class References:
                     found += [one.public_bytes(serialization.Encoding.PEM).decode() for one in known]
                 except ValueError as error:
                     what = f"ConfigMap {key} has no certificate in ca.crt" if config_map else f"no ConfigMap {key}"
-                    raise Unresolved("InvalidCACertificateRef", what) from error
-            except Unresolved as error:
+                    raise UnresolvedRefError("InvalidCACertificateRef", what) from error
+            except UnresolvedRefError as error:
                 problem = error.problem
         return "".join(found), problem
 
-    def backend(self, ref: ObjectRef, origin: Origin, default: str, gateway: str, client: str) -> RouteBackend:
-        """Resolves a backendRef to a Service port. Raises `Unresolved`.
+    def backend(self, ref: ObjectRef, origin: Referrer, default: str, gateway: str, client: str) -> RouteBackend:
+        """Resolves a backendRef to a Service port. Raises `UnresolvedRefError`.
 
         `default` is the protocol if there is no `appProtocol`; `client` is the proxy's client certificate.
         """
         if (ref.group, ref.kind) != ("", "Service"):
-            raise Unresolved("InvalidKind", f"requests can go to a Service, and not to a {ref.kind}")
+            raise UnresolvedRefError("InvalidKind", f"requests can go to a Service, and not to a {ref.kind}")
         service = self.service(key := self._at(ref, origin))
         if service is None or service.spec.type == "ExternalName":
             what = "does not exist" if service is None else "is of type ExternalName, which is not followed"
-            raise Unresolved("BackendNotFound", f"Service {key} {what}")
+            raise UnresolvedRefError("BackendNotFound", f"Service {key} {what}")
         wanted = ref.port, "UDP" if origin.kind == "UDPRoute" else "TCP"
         port = next((one for one in service.spec.ports if (one.port, one.protocol) == wanted), None)
         if port is None:
-            raise Unresolved("BackendNotFound", f"Service {key} has no port {ref.port} for {wanted[1]}")
+            raise UnresolvedRefError("BackendNotFound", f"Service {key} has no port {ref.port} for {wanted[1]}")
         self.reached.setdefault(key, set()).add(gateway)
         protocol = default if default == "tcp" else PROTOCOLS.get((port.appProtocol or "").lower(), default)
         backend = RouteBackend(service.metadata.namespace, service.metadata.name, port.name, protocol)
@@ -135,7 +135,7 @@ class References:
         if state is None:
             return backend
         if state.tls is None:
-            return NOBODY
+            return INVALID_BACKEND
         return replace(backend, tls=replace(state.tls, client=client))
 
     # -- BackendTLSPolicies
@@ -148,13 +148,13 @@ class References:
         named = {f"BackendTLSPolicy {one.metadata.key}": one for one in ordered}
         return list(self.troubles.each(named, lambda one: self._judge(one, owners)).values())
 
-    def _judge(self, policy: Other, owners: dict[tuple[str, str], str]) -> PolicyState:
+    def _judge(self, policy: UntypedResource, owners: dict[tuple[str, str], str]) -> PolicyState:
         """`owners` has the policy of each target, and grows."""
         key, targets = policy.metadata.key, _targets(policy)
         if targets and all([owners.setdefault(target, key) != key for target in targets]):
             text = f"BackendTLSPolicy {owners[targets[0]]}, which is older, is for the same target"
             return PolicyState(policy, None, ("Conflicted", text))
-        wanted, origin = policy.spec["validation"], Origin("BackendTLSPolicy", policy.metadata.namespace)
+        wanted, origin = policy.spec["validation"], Referrer("BackendTLSPolicy", policy.metadata.namespace)
         refs = [ObjectRef(**one) for one in wanted.get("caCertificateRefs") or ()]
         pem, problem = self.authorities(refs, origin, "InvalidKind")
         if problem is not None and not pem:
@@ -168,12 +168,12 @@ class References:
     def _policy_of(self) -> dict[tuple[str, str], PolicyState]:
         return {target: one for one in reversed(self.judged) for target in _targets(one.policy)}  # the oldest stays
 
-    def ancestors(self, policy: Other) -> list[str]:
+    def ancestors(self, policy: UntypedResource) -> list[str]:
         """Returns the keys of the Gateways that route to a policy's targets."""
         return sorted({one for key, _ in _targets(policy) for one in self.reached.get(key, ())})
 
 
-def _targets(policy: Other) -> list[tuple[str, str]]:
+def _targets(policy: UntypedResource) -> list[tuple[str, str]]:
     """Key of a Service, and the name of its port or ""."""
     services = (one for one in policy.spec["targetRefs"] if (one["group"], one["kind"]) == ("", "Service"))
     return [(f"{policy.metadata.namespace}/{one['name']}", one.get("sectionName", "")) for one in services]

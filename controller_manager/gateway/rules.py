@@ -14,10 +14,10 @@ from msgspec.structs import replace
 from apimachinery import Obj
 from component_base.durations import parse_duration
 from controller_manager.gateway.kinds import ObjectRef, Route, Rule
-from controller_manager.gateway.references import Origin, Problem, References, Unresolved
-from kubeclient.agreements import routes
-from kubeclient.agreements.foreign_annotations import restricts_access
-from kubeclient.agreements.nginx import UNENFORCEABLE
+from controller_manager.gateway.references import Problem, ReferenceResolver, Referrer, UnresolvedRefError
+from kubeclient.contracts import routes
+from kubeclient.contracts.foreign_annotations import restricts_access
+from kubeclient.contracts.nginx import UNENFORCEABLE
 
 #: How the proxy speaks to applications without `appProtocol`.
 DEFAULT_PROTOCOLS = {"HTTPRoute": "http", "GRPCRoute": "h2c"}
@@ -30,10 +30,10 @@ Ranked = tuple[tuple[Any, ...], routes.RouteRule]
 
 
 @dataclass(slots=True)
-class Translator:
+class RouteTranslator:
     """Translates one Gateway's routes into proxy rules. `client` is the client certificate for backends."""
 
-    references: References
+    references: ReferenceResolver
     gateway: str
     client: str = ""
 
@@ -41,7 +41,7 @@ class Translator:
         """Returns a route's proxy rules with their precedence, and its first unresolved reference, if any."""
         found: list[Ranked] = []
         problems: list[Problem] = []
-        origin = Origin(kind, route.metadata.namespace)
+        origin = Referrer(kind, route.metadata.namespace)
         age = route.metadata.creationTimestamp or "", route.metadata.key
         foreign = [key for key, value in route.metadata.annotations.items() if restricts_access(key, value)]
         if foreign:
@@ -56,7 +56,7 @@ class Translator:
                 found.append(((by_path, specific, age, (number, place)), one))
         return found, problems[0] if problems else None
 
-    def _rule(self, rule: Rule, origin: Origin, problems: list[Problem]) -> routes.RouteRule:
+    def _rule(self, rule: Rule, origin: Referrer, problems: list[Problem]) -> routes.RouteRule:
         filters = [*rule.filters, *(one for ref in rule.backendRefs for one in ref.filters)]
         if unknown := {one["type"] for one in filters} - _FILTERS:
             problems.append(("InvalidKind", f"there are no filters of type {min(unknown)}"))
@@ -65,7 +65,7 @@ class Translator:
         for ref in rule.backendRefs:
             if ref.weight:
                 backend = self._backend(ref, origin, problems)
-                shares.append(routes.BackendShare(backend, ref.weight, self._filters(ref.filters, origin, problems)))
+                shares.append(routes.WeightedBackend(backend, ref.weight, self._filters(ref.filters, origin, problems)))
         return routes.RouteRule(
             filters=self._filters(rule.filters, origin, problems),
             shares=tuple(shares),
@@ -74,15 +74,15 @@ class Translator:
             retry=None if again is None else routes.Retry(tuple(again.get("codes", ())), again.get("attempts", 1)),
         )
 
-    def _backend(self, ref: ObjectRef, origin: Origin, problems: list[Problem]) -> routes.RouteBackend:
+    def _backend(self, ref: ObjectRef, origin: Referrer, problems: list[Problem]) -> routes.RouteBackend:
         try:
             default = DEFAULT_PROTOCOLS.get(origin.kind, "tcp")
             return self.references.backend(ref, origin, default, self.gateway, self.client)
-        except Unresolved as error:
+        except UnresolvedRefError as error:
             problems.append(error.problem)
-            return routes.NOBODY
+            return routes.INVALID_BACKEND
 
-    def _filters(self, filters: Sequence[Obj], origin: Origin, problems: list[Problem]) -> routes.RouteFilters | None:
+    def _filters(self, filters: Sequence[Obj], origin: Referrer, problems: list[Problem]) -> routes.RouteFilters | None:
         found: Obj = {}
         for one in filters:
             match one["type"]:
@@ -107,12 +107,12 @@ class Translator:
                     found["cors"] = routes.Cors(origins, methods, headers, exposed, is_trusted, age)
         return routes.RouteFilters(**found) if found else None
 
-    def _mirror(self, wanted: Obj, origin: Origin, problems: list[Problem]) -> Iterable[routes.Mirror]:
+    def _mirror(self, wanted: Obj, origin: Referrer, problems: list[Problem]) -> Iterable[routes.Mirror]:
         ref = ObjectRef(**{key: value for key, value in wanted["backendRef"].items() if value is not None})
         backend = self._backend(ref, origin, problems)
         fraction = wanted.get("fraction") or {"numerator": wanted.get("percent", 100)}
         share = 100_000 * fraction["numerator"] // fraction.get("denominator", 100)
-        return [routes.Mirror(backend, share)] if backend != routes.NOBODY and share else []
+        return [routes.Mirror(backend, share)] if backend != routes.INVALID_BACKEND and share else []
 
 
 def _headers(wanted: Obj) -> routes.HeaderChanges:
@@ -120,13 +120,13 @@ def _headers(wanted: Obj) -> routes.HeaderChanges:
     return routes.HeaderChanges(new, added, tuple(wanted.get("remove", ())))
 
 
-def _path(wanted: Obj) -> routes.PathChange | None:
+def _path(wanted: Obj) -> routes.PathRewrite | None:
     path = wanted.get("path")
     if path is None:
         return None
     if path["type"] == "ReplaceFullPath":
-        return routes.PathChange("full", path["replaceFullPath"])
-    return routes.PathChange("prefix", path["replacePrefixMatch"])
+        return routes.PathRewrite("full", path["replaceFullPath"])
+    return routes.PathRewrite("prefix", path["replacePrefixMatch"])
 
 
 def _matching(match: Obj, rule: routes.RouteRule) -> routes.RouteRule:

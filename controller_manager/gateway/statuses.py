@@ -8,28 +8,28 @@ import msgspec
 from apimachinery import Obj
 from apimachinery.names import ip_address as is_no_ip
 from controller_manager.conditions import set_condition
-from controller_manager.gateway.decision import GatewayState, ParentState
-from controller_manager.gateway.kinds import GROUP, Gateway, Other, Route
+from controller_manager.gateway.kinds import GROUP, Gateway, Route, UntypedResource
 from controller_manager.gateway.listeners import ListenerState, client_validation
 from controller_manager.gateway.references import PolicyState, Problem
-from controller_manager.ingress.controller import few
+from controller_manager.gateway.route_attachment import GatewayState, ParentState
+from controller_manager.ingress.controller import truncate_addresses
 from controller_manager.views import Condition, condition
-from kubeclient.agreements.routes import GATEWAY_CONTROLLER
+from kubeclient.contracts.routes import GATEWAY_CONTROLLER
 
 #: What upstream's conformance tests of the standard channel can check, in order.
 _FEATURES = Path(__file__).with_name("features.txt").read_text().split()
 INVALID = "ListenersNotValid"
 
 
-def gateway_class(one: Other, now: float) -> Obj:
+def gateway_class(one: UntypedResource, now: float) -> Obj:
     ref = one.spec.get("parametersRef")
     problem = ("InvalidParameters", "spec.parametersRef: there are no parameters") if ref else None
-    new = said("Accepted", problem), said("SupportedVersion", None)
+    new = condition_for("Accepted", problem), condition_for("SupportedVersion", None)
     updated = conditions(one.status, one.metadata.generation, now, *new)
     return {"conditions": updated, "supportedFeatures": [{"name": name} for name in _FEATURES]}
 
 
-def said(kind: str, problem: Problem | None, good: str = "") -> Condition:
+def condition_for(kind: str, problem: Problem | None, good: str = "") -> Condition:
     """Returns a condition that is False with `problem`, or otherwise True with the reason `good`."""
     return Condition(kind, "False", *problem) if problem is not None else Condition(kind, "True", good or kind)
 
@@ -51,9 +51,9 @@ def listeners(states: Sequence[ListenerState], status: Obj, generation: int, now
         broken = None if listener.is_usable else listener.refused or ("Invalid", (listener.unresolved or ("", ""))[1])
         clash = listener.refused if listener.is_conflicted and listener.refused else ("NoConflicts", "")
         new = [
-            said("Accepted", listener.refused),
-            said("Programmed", broken),
-            said("ResolvedRefs", listener.unresolved),
+            condition_for("Accepted", listener.refused),
+            condition_for("Programmed", broken),
+            condition_for("ResolvedRefs", listener.unresolved),
         ]
         new.append(Condition("Conflicted", str(listener.is_conflicted), *clash))
         updated = conditions(before.get(listener.spec.name, {}), generation, now, *new)
@@ -69,7 +69,7 @@ def _acceptance(states: Sequence[ListenerState], refused: Problem | None) -> Con
         why = odd[0].refused or odd[0].unresolved or ("", "it takes no kind of route")
         text = f"listener {odd[0].spec.name}: {why[1]}"
         return Condition("Accepted", str(len(odd) < len(states)), INVALID, text)
-    return said("Accepted", refused)
+    return condition_for("Accepted", refused)
 
 
 def gateway(state: GatewayState, addresses: list[str], lack: Problem | None, now: float) -> Obj:
@@ -78,13 +78,15 @@ def gateway(state: GatewayState, addresses: list[str], lack: Problem | None, now
     accepted = _acceptance(own, state.refused)
     if accepted.status == "False":
         lack = ("Invalid", accepted.message)
-    new = [accepted, said("Programmed", lack), said("ResolvedRefs", state.unresolved)]
+    new = [accepted, condition_for("Programmed", lack), condition_for("ResolvedRefs", state.unresolved)]
     validations = [client_validation(one, listener.port) for listener in one.spec.listeners]
     if any(found is not None and found.mode == "AllowInsecureFallback" for found in validations):
         text = "clients get in with certificates that nobody has checked"
         new.append(Condition("InsecureFrontendValidationMode", "True", "ConfigurationChanged", text))
     return {
-        "addresses": [{"type": "Hostname" if is_no_ip(at) else "IPAddress", "value": at} for at in few(addresses)],
+        "addresses": [
+            {"type": "Hostname" if is_no_ip(at) else "IPAddress", "value": at} for at in truncate_addresses(addresses)
+        ],
         "conditions": conditions(one.status, one.metadata.generation, now, *new),
         "listeners": listeners(own, one.status, one.metadata.generation, now),
         "attachedListenerSets": sum(any(each.is_usable for each in some) for some in state.sets.values()),
@@ -98,14 +100,16 @@ def listener_set(one: Gateway, parent: GatewayState, now: float) -> Obj:
     elif parent.refused is not None:
         refused = "ParentNotAccepted", f"Gateway {parent.gateway.metadata.name} is not accepted"
     accepted = _acceptance(states, refused)
-    programmed = said("Programmed", (accepted.reason, accepted.message) if accepted.status == "False" else None)
+    programmed = condition_for(
+        "Programmed", (accepted.reason, accepted.message) if accepted.status == "False" else None
+    )
     generation = one.metadata.generation
     updated = conditions(one.status, generation, now, accepted, programmed)
     return {"conditions": updated, "listeners": listeners(states, one.status, generation, now)}
 
 
 def _entries(
-    one: Route | Other, where: str, about: str, new: Iterable[tuple[Obj, list[Condition]]], now: float
+    one: Route | UntypedResource, where: str, about: str, new: Iterable[tuple[Obj, list[Condition]]], now: float
 ) -> list[Obj]:
     """Our parts of a list in the status, after those of other controllers. `about` names the reference."""
     present = one.status.get(where) or ()
@@ -123,7 +127,7 @@ def route(one: Route, parents: Iterable[ParentState], now: float) -> list[Obj]:
     new = []
     for parent in parents:
         ref = {key: value for key, value in msgspec.to_builtins(parent.ref).items() if value is not None}
-        new.append((ref, [said("Accepted", parent.refused), said("ResolvedRefs", parent.unresolved)]))
+        new.append((ref, [condition_for("Accepted", parent.refused), condition_for("ResolvedRefs", parent.unresolved)]))
     return _entries(one, "parents", "parentRef", new, now)
 
 
@@ -131,7 +135,7 @@ def policy(state: PolicyState, gateways: Iterable[str], now: float) -> list[Obj]
     """Builds a BackendTLSPolicy's status.ancestors from `gateways`: at most 16, including other
     controllers' entries.
     """
-    updated = [said("Accepted", state.accepted), said("ResolvedRefs", state.resolved)]
+    updated = [condition_for("Accepted", state.accepted), condition_for("ResolvedRefs", state.resolved)]
     names = (key.partition("/") for key in gateways)
     refs = ({"group": GROUP, "kind": "Gateway", "namespace": place, "name": name} for place, _, name in names)
     return _entries(state.policy, "ancestors", "ancestorRef", ((ref, updated) for ref in refs), now)[:16]

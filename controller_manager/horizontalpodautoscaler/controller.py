@@ -13,24 +13,29 @@ import msgspec
 from apimachinery import Obj, selectors, timestamps
 from apimachinery.errors import StatusError
 from controller_manager import conditions
-from controller_manager.horizontalpodautoscaler.measurements import Failed, ReplicaProposal, Situation, measure
-from controller_manager.horizontalpodautoscaler.pace import History, Range, next_step
-from controller_manager.horizontalpodautoscaler.replicas import Patience, Tolerance
-from controller_manager.horizontalpodautoscaler.sources import Sources
+from controller_manager.horizontalpodautoscaler.metric_evaluation import (
+    MetricError,
+    ReplicaProposal,
+    ScaleTargetState,
+    measure,
+)
+from controller_manager.horizontalpodautoscaler.metrics_client import MetricsClient
+from controller_manager.horizontalpodautoscaler.replica_calculator import StartupDelays, Tolerance
+from controller_manager.horizontalpodautoscaler.scaling_behavior import ReplicaBounds, ScalingHistory, next_step
 from controller_manager.horizontalpodautoscaler.views import Autoscaler, Pod, milli
-from controller_manager.views import Condition, Listed, is_true
-from kubeclient.discovery import Kinds
+from controller_manager.views import Condition, ObjectList, is_true
+from kubeclient.discovery import DiscoveryCache
 from kubeclient.events import EventRecorder, reference_to
 from kubeclient.failures import failures
-from kubeclient.informer import Informers
+from kubeclient.informer import InformerFactory
 from kubeclient.rest import MERGE, RestClient
-from kubeclient.runner import Syncer
-from kubeclient.selections import Selections
+from kubeclient.runner import ImperativeController
+from kubeclient.selector_index import SelectorIndex
 
 log = logging.getLogger(__name__)
 
 COLLECTION = "/apis/autoscaling/v2/horizontalpodautoscalers"
-DEFAULT_PATIENCE = Patience()
+DEFAULT_STARTUP_DELAYS = StartupDelays()
 #: How often to try to write a Scale that others change at the same time.
 TRIES = 5
 
@@ -42,15 +47,15 @@ class AutoscalerSettings:
     period: float = 15.0
     stabilization: float = 300.0
     tolerance: float = 0.1
-    patience: Patience = DEFAULT_PATIENCE
+    patience: StartupDelays = DEFAULT_STARTUP_DELAYS
 
 
-class GaveUp(Exception):
+class ScalingError(Exception):
     """The HPA cannot scale its target now; conditions and Events give the reason."""
 
 
 @dataclass(slots=True)
-class _Round:
+class _Reconciliation:
     """One round for one autoscaler, and what it will write."""
 
     found: Autoscaler
@@ -82,22 +87,22 @@ class _Round:
         }
 
 
-class HorizontalPodAutoscalerController(Syncer):
+class HorizontalPodAutoscalerController(ImperativeController):
     name = "horizontalpodautoscaler"
 
     def __init__(
-        self, informers: Informers, client: RestClient, recorder: EventRecorder, settings: AutoscalerSettings
+        self, informers: InformerFactory, client: RestClient, recorder: EventRecorder, settings: AutoscalerSettings
     ) -> None:
         self._autoscalers = informers.of(COLLECTION, Autoscaler)
         self._client = client
         self._recorder = recorder
         self._settings = settings
         self.max_delay = settings.period
-        self._kinds = Kinds(client)
-        self._sources = Sources(client, self._kinds)
+        self._kinds = DiscoveryCache(client)
+        self._sources = MetricsClient(client, self._kinds)
         self._uids: dict[str, str] = {}
-        self._histories: dict[str, History] = {}
-        self._selectors = Selections[str]()
+        self._histories: dict[str, ScalingHistory] = {}
+        self._selectors = SelectorIndex[str]()
         #: The revisions of the last status that was written for each.
         self._wrote: dict[str, int] = {}
 
@@ -116,13 +121,15 @@ class HorizontalPodAutoscalerController(Syncer):
         if self._autoscalers.revision < self._wrote.get(key, 0):
             return 1.0  # the status that is known here is old, and may hide that the target was scaled to zero
         status = hpa.status
-        this = _Round(hpa, now, self._recorder, list(status.conditions or ()), list(status.currentMetrics or ()))
+        this = _Reconciliation(
+            hpa, now, self._recorder, list(status.conditions or ()), list(status.currentMetrics or ())
+        )
         this.current, this.desired, this.scaled = status.currentReplicas, status.desiredReplicas, status.lastScaleTime
         this.generation = status.observedGeneration
         shown = this.status()
         try:
             await self._look(this)
-        except GaveUp as reason:
+        except ScalingError as reason:
             log.debug("%s: %s", key, reason)
         if this.status() != shown:
             path = f"{hpa.metadata.path(COLLECTION)}/status"
@@ -135,15 +142,15 @@ class HorizontalPodAutoscalerController(Syncer):
                     raise
         return self._settings.period
 
-    async def _look(self, this: _Round) -> None:
-        """Computes the desired replicas and rescales the target. Raises `GaveUp`."""
+    async def _look(self, this: _Reconciliation) -> None:
+        """Computes the desired replicas and rescales the target. Raises `ScalingError`."""
         spec, key = this.found.spec, this.found.metadata.key
         path, scale = await self._scale(this)
         message = "the HPA controller was able to get the target's current scale"
         this.mark("AbleToScale", True, "SucceededGetScale", message)
         current = this.current = int(scale["spec"].get("replicas") or 0)
         this.metrics, this.generation = [], this.found.metadata.generation or None
-        history = self._histories.setdefault(key, History([(this.now, current)]))
+        history = self._histories.setdefault(key, ScalingHistory([(this.now, current)]))
         least = 1 if spec.minReplicas is None else spec.minReplicas
         # These have a value without pods (KEP-2021). A target that people have scaled to zero stays there.
         has_value = any(metric.type in ("Object", "External") for metric in spec.metrics)
@@ -159,13 +166,13 @@ class HorizontalPodAutoscalerController(Syncer):
         else:
             try:
                 proposal = await self._ask(this, scale)
-            except GaveUp as error:
+            except ScalingError as error:
                 this.tell("FailedComputeMetricsReplicas", str(error))
                 raise
             reason = "All metrics below target" if proposal.replicas < current else ""
             if proposal.replicas > current:
                 reason = f"{proposal.name} above target"
-            allowed = Range(least, spec.maxReplicas)
+            allowed = ReplicaBounds(least, spec.maxReplicas)
             window = self._settings.stabilization
             step = next_step(current, proposal.replicas, allowed, spec.behavior, window, history, this.now)
             this.mark("AbleToScale", True, *step.able)
@@ -184,7 +191,7 @@ class HorizontalPodAutoscalerController(Syncer):
                 history.scaled(current, desired, this.now)
         this.desired = desired
 
-    async def _scale(self, this: _Round) -> tuple[str, Obj]:
+    async def _scale(self, this: _Reconciliation) -> tuple[str, Obj]:
         """Path and object of the target's Scale."""
         target, namespace = this.found.spec.scaleTargetRef, this.found.metadata.namespace
         problem: Exception | None = None
@@ -204,18 +211,18 @@ class HorizontalPodAutoscalerController(Syncer):
         this.tell("FailedGetScale", text)
         message = f"the HPA controller was unable to get the target's current scale: {text}"
         this.mark("AbleToScale", False, "FailedGetScale", message)
-        raise GaveUp(text)
+        raise ScalingError(text)
 
-    async def _ask(self, this: _Round, scale: Obj) -> ReplicaProposal:
-        """The result of the metric that needs most replicas. Raises GaveUp."""
+    async def _ask(self, this: _Reconciliation, scale: Obj) -> ReplicaProposal:
+        """The result of the metric that needs most replicas. Raises ScalingError."""
         spec = this.found.spec
         situation = await self._situation(this, scale)
         proposals: list[ReplicaProposal] = []
-        failures: list[Failed] = []
+        failures: list[MetricError] = []
         for one in spec.metrics:
             try:
                 proposal = await measure(one, situation, self._sources)
-            except Failed as error:
+            except MetricError as error:
                 this.tell(error.reason, error.problem)
                 failures.append(error)
                 this.metrics.append({"type": ""})
@@ -229,18 +236,18 @@ class HorizontalPodAutoscalerController(Syncer):
             message = f"the HPA was unable to compute the replica count: {first.problem}"
             this.mark("ScalingActive", False, first.reason, message)
             count = f"{len(failures)} invalid out of {len(spec.metrics)}"
-            raise GaveUp(f"invalid metrics ({count}), first error is: {first}")
+            raise ScalingError(f"invalid metrics ({count}), first error is: {first}")
         message = f"the HPA was able to successfully calculate a replica count from {best.name}"
         this.mark("ScalingActive", True, "ValidMetricFound", message)
         return best
 
-    async def _situation(self, this: _Round, scale: Obj) -> Situation:
-        """The pods of the target. Raises GaveUp if they are unknown, or if another autoscaler has them, too."""
+    async def _situation(self, this: _Reconciliation, scale: Obj) -> ScaleTargetState:
+        """The pods of the target. Raises ScalingError if they are unknown, or if another autoscaler has them, too."""
         text = str((scale.get("status") or {}).get("selector") or "")
         if not text:
             this.mark("ScalingActive", False, "InvalidSelector", "the HPA target's scale is missing a selector")
             this.tell("SelectorRequired", "selector is required")
-            raise GaveUp("selector is required")
+            raise ScalingError("selector is required")
         try:
             selector = selectors.parse_labels(text)
         except ValueError as error:
@@ -250,7 +257,7 @@ class HorizontalPodAutoscalerController(Syncer):
         demanded = [(one.key, *one.values) for one in selector.requirements if one.operator == "="]
         self._selectors.put(meta.namespace, meta.key, demanded, selector.matches)
         path, query = f"/api/v1/namespaces/{meta.namespace}/pods", {"labelSelector": text, "resourceVersion": "0"}
-        pods = msgspec.json.decode(await self._client.get_bytes(path, query), type=Listed[Pod]).items or []
+        pods = msgspec.json.decode(await self._client.get_bytes(path, query), type=ObjectList[Pod]).items or []
         rivals = sorted({key for pod in pods for key in self._selectors.matching(meta.namespace, pod.metadata.labels)})
         if len(rivals) > 1:
             problem = f"pods by selector {text} are controlled by multiple HPAs: [{' '.join(rivals)}]"
@@ -259,14 +266,14 @@ class HorizontalPodAutoscalerController(Syncer):
         own = (behavior.scaleDown.tolerance, behavior.scaleUp.tolerance) if behavior is not None else (None, None)
         down, up = (tolerance if one is None else milli(one) / 1000 for one in own)
         present, limits = int((scale.get("status") or {}).get("replicas") or 0), Tolerance(down, up)
-        return Situation(meta.namespace, text, pods, this.current, present, limits, settings.patience, this.now)
+        return ScaleTargetState(meta.namespace, text, pods, this.current, present, limits, settings.patience, this.now)
 
-    def _refuse(self, this: _Round, reason: str, problem: str) -> None:
+    def _refuse(self, this: _Reconciliation, reason: str, problem: str) -> None:
         this.tell(reason, problem)
         this.mark("ScalingActive", False, reason, problem)
-        raise GaveUp(problem)
+        raise ScalingError(problem)
 
-    async def _rescale(self, this: _Round, path: str, scale: Obj, desired: int, reason: str) -> None:
+    async def _rescale(self, this: _Reconciliation, path: str, scale: Obj, desired: int, reason: str) -> None:
         try:
             await self._put(path, scale, desired)
         except failures(ValueError) as error:
@@ -274,7 +281,7 @@ class HorizontalPodAutoscalerController(Syncer):
             this.tell("FailedRescale", f"New size: {desired}; reason: {reason}; error: {text}")
             message = f"the HPA controller was unable to update the target scale: {text}"
             this.mark("AbleToScale", False, "FailedUpdateScale", message)
-            raise GaveUp(text) from error
+            raise ScalingError(text) from error
         message = f"the HPA controller was able to update the target scale to {desired}"
         this.mark("AbleToScale", True, "SucceededRescale", message)
         this.tell("SuccessfulRescale", f"New size: {desired}; reason: {reason}", "Normal")

@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.x509.oid import NameOID
 
 from apimachinery.names import dns1123_subdomain
-from component_base.foreign_keys import load_key, signs
+from component_base.private_keys import load_key, signs
 from component_base.server_trust import load_pair
 from controller_manager.views import Secret
 from kubeclient.plan import soonest
@@ -22,7 +22,7 @@ _ENCODING = serialization.Encoding.PEM
 _Pair = tuple[str, str]
 
 
-class Pairs:
+class KeyPairCache:
     """Validates the key pairs of TLS Secrets. Caches results and failures, since a check takes milliseconds."""
 
     def __init__(self) -> None:

@@ -10,23 +10,31 @@ from collections.abc import Callable, Mapping, Sequence
 import msgspec
 
 from apimachinery import Obj
-from apimachinery.integers import natural
-from component_base.troubles import Troubles
+from apimachinery.integers import parse_unsigned
+from component_base.error_isolation import ErrorIsolator
 from controller_manager.ingress import routing
-from controller_manager.ingress.certificates import ExpiryCheck, Pairs
+from controller_manager.ingress.certificates import ExpiryCheck, KeyPairCache
 from controller_manager.ingress.host_owners import Published
 from controller_manager.ingress.published import INGRESS_SOURCE, SHARED, PublishedDocuments
-from controller_manager.ingress.routing import CLASSES, INGRESSES, Ingress, IngressClass, Objects, Routing, class_of
-from controller_manager.load_balancer.controller import complaint
+from controller_manager.ingress.routing import (
+    CLASSES,
+    INGRESSES,
+    Ingress,
+    IngressClass,
+    IngressRouting,
+    Objects,
+    class_of,
+)
+from controller_manager.load_balancer.controller import failure_message
 from controller_manager.views import Namespace, Secret, Service
-from kubeclient.agreements import nginx
-from kubeclient.agreements.routes import HTTP_PORT, HTTPS_PORT, INGRESS_CONTROLLER, NAMESPACE, SERVICE, TYPE, pack
+from kubeclient.contracts import nginx
+from kubeclient.contracts.routes import HTTP_PORT, HTTPS_PORT, INGRESS_CONTROLLER, NAMESPACE, SERVICE, TYPE, pack
 from kubeclient.events import reference_to
-from kubeclient.informer import Informers
+from kubeclient.informer import InformerFactory
 from kubeclient.plan import Action, Batches, Create, Delete, Event, Patch, Plan, merge_status, soonest
 from kubeclient.rest import MERGE
 from kubeclient.runner import Controller
-from kubeclient.views import BalancerAddress
+from kubeclient.views import LoadBalancerIngress
 
 #: The only key: Ingresses compete for hosts and paths.
 ALL = "ingresses"
@@ -42,7 +50,7 @@ MAX_ADDRESSES = 16
 class IngressController(Controller):
     name = "ingress"
 
-    def __init__(self, informers: Informers) -> None:
+    def __init__(self, informers: InformerFactory) -> None:
         self._ingresses = informers.of(INGRESSES, Ingress)
         self._classes = informers.of(CLASSES, IngressClass)
         self._services = informers.of("/api/v1/services", Service)
@@ -50,13 +58,13 @@ class IngressController(Controller):
         self._namespaces = informers.of("/api/v1/namespaces", Namespace)
         self._ingresses.add_index("secret", _secrets_of)
         self._secrets.add_index("published", _published)
-        self._pairs = Pairs()
+        self._pairs = KeyPairCache()
         self._documents = PublishedDocuments()
-        self._troubles = Troubles(self.name)
+        self._troubles = ErrorIsolator(self.name)
         #: The Services and Namespaces that the last routes looked up, found or not. No others can change them.
         self._asked = {PROXIES}
         #: Ingress -> what its events have said.
-        self._said: dict[str, list[routing.Complaint]] = {}
+        self._said: dict[str, list[routing.WarningEvent]] = {}
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
         def on_secret(secret: Secret) -> list[str]:
@@ -98,11 +106,11 @@ class IngressController(Controller):
         front = self._services.get(PROXIES)
         events = self._warn_of_missing_classes(served)
         given = addresses_of(front) if front is not None else {}
-        addresses = [msgspec.structs.replace(given[one], ipMode=None) for one in few(list(given))]
-        reason = complaint(front) if front is not None else ""
+        addresses = [msgspec.structs.replace(given[one], ipMode=None) for one in truncate_addresses(list(given))]
+        reason = failure_message(front) if front is not None else ""
         no_address = [("AddressNotAvailable", reason)] if reason else []
         others = any(one.metadata.annotations.get(SHARED) == "true" for one in self._secrets.indexed("published", ALL))
-        apart: list[Batches] = [[_front_door(bool(served) or others, front)]]
+        apart: list[Batches] = [[_sync_proxy_service(bool(served) or others, front)]]
         for name, outcome in outcomes.items():
             with self._troubles.of(name):
                 is_current = addresses == served[name].status.loadBalancer.ingress
@@ -119,9 +127,9 @@ class IngressController(Controller):
         """Tells which of two Ingresses came first, also when they were created in the same second."""
         published = self._secrets.get(f"{NAMESPACE}/{secret_name(ingress.metadata.key)}")
         noted = published.metadata.annotations.get(SINCE, "") if published is not None else ""
-        return natural(noted) or int(ingress.metadata.resourceVersion or 0)
+        return parse_unsigned(noted) or int(ingress.metadata.resourceVersion or 0)
 
-    def _publish(self, ingress: Ingress, outcome: Routing) -> list[Action]:
+    def _publish(self, ingress: Ingress, outcome: IngressRouting) -> list[Action]:
         """The Secret that the nodes read."""
         key = ingress.metadata.key
         name, data = secret_name(key), pack(outcome.document)
@@ -133,7 +141,7 @@ class IngressController(Controller):
         is_new = found.data == data or found.type != TYPE  # one of another type is deleted first
         return [] if is_new else [Patch(f"{SECRETS}/{name}", {"data": data}, MERGE)]
 
-    def _withdraw(self, outcomes: dict[str, Routing]) -> list[Batches]:
+    def _withdraw(self, outcomes: dict[str, IngressRouting]) -> list[Batches]:
         """Deletes Secrets of earlier versions and of Ingresses that are not ours, and the addresses of the latter."""
         wanted = {secret_name(key) for key in outcomes}
         found: list[Batches] = []
@@ -161,7 +169,7 @@ class IngressController(Controller):
                 actions += self._complain(ingress, [("ClassNotFound", text)])
         return actions
 
-    def _complain(self, ingress: Ingress, complaints: list[routing.Complaint]) -> list[Action]:
+    def _complain(self, ingress: Ingress, complaints: list[routing.WarningEvent]) -> list[Action]:
         """Events for new complaints; earlier ones are not repeated."""
         reported = self._said.get(ingress.metadata.key, [])
         reference = reference_to("networking.k8s.io/v1", "Ingress", ingress.metadata)
@@ -195,17 +203,17 @@ def _status(ingress: Ingress, addresses: list[Obj] | None) -> Patch:
     return merge_status(ingress.metadata.path(INGRESSES), {"loadBalancer": {"ingress": addresses or None}})
 
 
-def addresses_of(front: Service) -> dict[str, BalancerAddress]:
+def addresses_of(front: Service) -> dict[str, LoadBalancerIngress]:
     return {one.ip or one.hostname: one for one in front.status.loadBalancer.ingress}
 
 
-def few(addresses: list[str]) -> list[str]:
+def truncate_addresses(addresses: list[str]) -> list[str]:
     """Limits addresses to the number that a status holds, taking from both ends to keep both IP families."""
     ordered, half = sorted(addresses, key=lambda one: ":" in one), MAX_ADDRESSES // 2
     return ordered[:half] + ordered[-half:] if len(addresses) > MAX_ADDRESSES else addresses
 
 
-def front_spec(ports: Sequence[Obj], policy: str = "Local") -> Obj:
+def proxy_service_spec(ports: Sequence[Obj], policy: str = "Local") -> Obj:
     """Returns the spec of a LoadBalancer Service for the node proxies.
 
     With the policy `Local`, each proxy serves the traffic that reaches its node, which preserves client IPs.
@@ -214,13 +222,13 @@ def front_spec(ports: Sequence[Obj], policy: str = "Local") -> Obj:
     return {**kind, "externalTrafficPolicy": policy, "ports": ports}
 
 
-def _front_door(is_needed: bool, present: Service | None) -> list[Action]:
+def _sync_proxy_service(is_needed: bool, present: Service | None) -> list[Action]:
     """The Service that leads to the nodes' proxies."""
     if not is_needed:
         return [] if present is None else [Delete(f"{SERVICES}/{SERVICE}", present.metadata.uid)]
     if present is not None:
         return []
     ports = (("http", 80, HTTP_PORT), ("https", 443, HTTPS_PORT))
-    spec = front_spec([{"name": name, "port": port, "targetPort": target} for name, port, target in ports])
+    spec = proxy_service_spec([{"name": name, "port": port, "targetPort": target} for name, port, target in ports])
     body = {"metadata": {"name": SERVICE, "namespace": NAMESPACE}, "spec": spec}
     return [Create(SERVICES, body, exists_is_fine=True)]

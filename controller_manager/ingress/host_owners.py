@@ -1,6 +1,6 @@
 """Decides which namespaces may use a host name, for Ingresses and Gateways at the same addresses. Pure.
 
-`kubeclient/agreements/host_names.py` describes the claims that record the result.
+`kubeclient/contracts/host_names.py` describes the claims that record the result.
 """
 
 import re
@@ -10,7 +10,7 @@ from itertools import count
 
 import msgspec
 
-from kubeclient.agreements.host_names import (
+from kubeclient.contracts.host_names import (
     ADOPTED,
     EVERY_NAMESPACE,
     SHARE_HOSTS,
@@ -18,7 +18,7 @@ from kubeclient.agreements.host_names import (
     overlapping,
     pattern,
 )
-from kubeclient.agreements.routes import MAX_BYTES, RoutesDocument
+from kubeclient.contracts.routes import MAX_BYTES, RoutesDocument
 
 #: Reasons of events and conditions.
 NOT_SHARED, STILL_SHARED = "HostNotShared", "HostSharedSinceUpgrade"

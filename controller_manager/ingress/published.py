@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from controller_manager.views import Secret
-from kubeclient.agreements.routes import TYPE, RoutesDocument, unpack
+from kubeclient.contracts.routes import TYPE, RoutesDocument, unpack
 
 #: Annotations of a published Secret, with the `namespace/name` of the object it was made from.
 INGRESS_SOURCE, GATEWAY_SOURCE = "skiff.dev/ingress", "skiff.dev/gateway"

@@ -24,10 +24,10 @@ from controller_manager.ingress import host_owners
 from controller_manager.ingress.certificates import names
 from controller_manager.ingress.host_owners import HostOwners, HostRequest, Published
 from controller_manager.views import Secret, Service, ServicePort
-from kubeclient.agreements import nginx, routes
-from kubeclient.agreements.foreign_annotations import is_for_controller, restricts_access
-from kubeclient.agreements.host_names import EVERY_NAMESPACE, SHARE_HOSTS, HostClaim, listed_namespaces, pattern
-from kubeclient.agreements.routes import ABSENT, MAX_BYTES, RouteBackend, RouteRule, RoutesDocument
+from kubeclient.contracts import nginx, routes
+from kubeclient.contracts.foreign_annotations import is_for_controller, restricts_access
+from kubeclient.contracts.host_names import EVERY_NAMESPACE, SHARE_HOSTS, HostClaim, listed_namespaces, pattern
+from kubeclient.contracts.routes import ABSENT, MAX_BYTES, RouteBackend, RouteRule, RoutesDocument
 from kubeclient.views import Meta, StatusWithBalancer
 
 INGRESSES = "/apis/networking.k8s.io/v1/ingresses"
@@ -114,10 +114,10 @@ MAX_PATH = 1024
 MAX_HASH_MILLISECONDS = 2500
 #: A path that every application reads as it is written: without variables, escapes, empty or dot segments.
 _LITERAL_PATH = re.compile(r"(/\.?[\w~-][\w.~-]*)*/?")
-_CLOSED_SHARES = (routes.BackendShare(ABSENT),)
+_CLOSED_SHARES = (routes.WeightedBackend(ABSENT),)
 _ADVICE = f"need more than the {MAX_BYTES >> 20} MiB that an Ingress can have; divide it into several"
 #: (reason, message) of an event.
-Complaint = tuple[str, str]
+WarningEvent = tuple[str, str]
 #: By host.
 Rules = dict[str, list[RouteRule]]
 #: Finds the application for a host and path, among the rules of all Ingresses, on behalf of a namespace.
@@ -142,33 +142,33 @@ class Objects:
 
 def route(
     ingresses: Iterable[Ingress], objects: Objects, since: Callable[[Ingress], int] = lambda one: 0
-) -> dict[str, "Routing"]:
+) -> dict[str, "IngressRouting"]:
     """The routes and certificates of each Ingress, by its key. `since` orders Ingresses of the same second."""
     ordered = sorted(ingresses, key=lambda one: (one.metadata.creationTimestamp or "", since(one), one.metadata.key))
-    owners: dict[tuple[str, str, str], Routing] = {}
-    routings = [Routing(ingress, objects, owners) for ingress in ordered]
+    owners: dict[tuple[str, str, str], IngressRouting] = {}
+    routings = [IngressRouting(ingress, objects, owners) for ingress in ordered]
     # New hosts go by the last write, since an old Ingress may have been edited after a newer one was created.
     by_write = sorted(routings, key=lambda one: one.resource_version)
     requests = (request for one in by_write if not one.is_solver for request in one.requests.values())
     host_table = HostOwners(objects.published, requests)
     _each(routings, lambda one: one.check_hosts(host_table))
     hosts = {host for one in routings if not one.is_solver for host in one.rule_hosts & one.allowed_hosts}
-    passwords: dict[str, dict[routes.Users, float]] = {}
+    passwords: dict[str, dict[routes.BasicAuthUsers, float]] = {}
     _each(routings, lambda one: one.read_annotations(hosts, passwords.setdefault(one.namespace, {})))
-    _each(routings, Routing.claim_paths)
-    _each(routings, Routing.add_default_or_canary)
+    _each(routings, IngressRouting.claim_paths)
+    _each(routings, IngressRouting.add_default_or_canary)
     owners.clear()  # or all would refer to each other, and wait for the garbage collector
     served: Rules = {}
     for host, rules in (pair for one in routings for pair in one.rules.items()):
         served.setdefault(host, []).extend(rules)
-    _each(routings, partial(Routing.complete, served=cache(partial(_open_backend, served))))
+    _each(routings, partial(IngressRouting.complete, served=cache(partial(_open_backend, served))))
     certified: dict[str, tuple[str, str]] = {}
     uncertified = _uncertified_hosts(routings)
     _each(routings, lambda one: one.make_document(certified, uncertified))
     return {one.key: one for one in routings}
 
 
-def _uncertified_hosts(routings: list["Routing"]) -> dict[tuple[str, str], set[str]]:
+def _uncertified_hosts(routings: list["IngressRouting"]) -> dict[tuple[str, str], set[str]]:
     """Returns the hosts that have no certificate of their own, by namespace and the wildcard that would cover them."""
     certified = {host for one in routings for host in one.tls_hosts}
     found: dict[tuple[str, str], set[str]] = {}
@@ -178,7 +178,7 @@ def _uncertified_hosts(routings: list["Routing"]) -> dict[tuple[str, str], set[s
     return found
 
 
-def _each(routings: Iterable["Routing"], step: Callable[["Routing"], None]) -> None:
+def _each(routings: Iterable["IngressRouting"], step: Callable[["IngressRouting"], None]) -> None:
     """Ends the step of one Ingress if it fails in a way nobody expected: all others are served, too."""
     for one in routings:
         try:
@@ -189,19 +189,21 @@ def _each(routings: Iterable["Routing"], step: Callable[["Routing"], None]) -> N
         one.complaints = list(dict.fromkeys(one.complaints))
 
 
-class Routing:
+class IngressRouting:
     """The translation of one Ingress into proxy configuration (`document`) and warnings (`complaints`).
 
     `route` runs each step for all Ingresses before the next step.
     """
 
-    def __init__(self, ingress: Ingress, objects: Objects, owners: dict[tuple[str, str, str], "Routing"]) -> None:
+    def __init__(
+        self, ingress: Ingress, objects: Objects, owners: dict[tuple[str, str, str], "IngressRouting"]
+    ) -> None:
         """All share `owners`, which says who has a host, path and kind of path."""
         self._ingress, self._objects, self._owners = ingress, objects, owners
         self.key, self.namespace = ingress.metadata.key, ingress.metadata.namespace
         self.rules: Rules = {}
         self.document = RoutesDocument()
-        self.complaints: list[Complaint] = []
+        self.complaints: list[WarningEvent] = []
         #: The PEM of its certificates, by the name of the Secret.
         self.certificates: dict[str, str] = {}
         self.resource_version = int(ingress.metadata.resourceVersion or 0)
@@ -243,14 +245,14 @@ class Routing:
             self.complaints.append((host_owners.NOT_SHARED, denial))
         return not denial
 
-    def read_annotations(self, hosts: set[str], passwords: dict[routes.Users, float]) -> None:
+    def read_annotations(self, hosts: set[str], passwords: dict[routes.BasicAuthUsers, float]) -> None:
         """Parses the Ingress's ingress-nginx annotations.
 
         `hosts` are the hosts of all Ingresses. `passwords` collects the namespace's basic-auth users, with their
         hashing cost in ms.
         """
         given, is_nginx = self._ingress.metadata.annotations, class_of(self._ingress) == nginx.CLASS
-        self._wishes = nginx.Annotations(self.key, given, is_nginx, self._objects.data, hosts)
+        self._wishes = nginx.NginxAnnotations(self.key, given, is_nginx, self._objects.data, hosts)
         if (users := self._wishes.users) is not None and users not in passwords:
             cost = sum(routes.hash_milliseconds(line) for line in users.lines if routes.APR1 not in line)
             if cost + sum(passwords.values()) <= MAX_HASH_MILLISECONDS:
@@ -301,7 +303,7 @@ class Routing:
             named = rule.host, *(self._wishes.aliases if rule.host else ())
             hosts = [host for host in named if host in self.allowed_hosts]
             if self._wishes.app_root:
-                to_root = routes.Redirect(path=routes.PathChange("full", self._wishes.app_root))
+                to_root = routes.Redirect(path=routes.PathRewrite("full", self._wishes.app_root))
                 filters = routes.RouteFilters(redirect=to_root)
                 yield from ((host, RouteRule("/", "exact", filters=filters)) for host in hosts)
             for one in rule.http.paths if rule.http is not None else ():
@@ -503,7 +505,7 @@ def _document(
     rules: Rules, claims: tuple[HostClaim, ...], certificates: tuple[routes.SiteCertificate, ...] = ()
 ) -> RoutesDocument:
     sites = tuple(
-        routes.Site(host, tuple(sorted(found, key=lambda rule: rule.rank)), one_label=host.startswith("*"))
+        routes.VirtualHost(host, tuple(sorted(found, key=lambda rule: rule.rank)), one_label=host.startswith("*"))
         for host, found in sorted(rules.items())
     )
     found = routes.ProxyListener(routes.HTTP_PORT, sites=sites, certificates=certificates, tls_port=routes.HTTPS_PORT)

@@ -2,7 +2,7 @@
 
 - It reads Jobs and their pods. Pods that finish within a second are evaluated together: otherwise, of several pods that
   fail at once, the first would have the others deleted.
-- A pod keeps a finalizer until the status has counted it (`tally.py`). Pods whose Job is gone lose it at once.
+- A pod keeps a finalizer until the status has counted it (`pod_tracking.py`). Pods whose Job is gone lose it at once.
 - First it is decided whether the Job ends: by failures (`failures.py`), its deadline, its success policy or its
   completions. Only if it goes on, pods are created or deleted (`pods.py`); after failures, new ones wait longer each
   time.
@@ -19,12 +19,19 @@ from apimachinery import timestamps
 from controller_manager import conditions
 from controller_manager.job import indexes
 from controller_manager.job.failures import Backoff
-from controller_manager.job.pods import Moves, moves, release
-from controller_manager.job.tally import Tally, completed, deadline, ending
+from controller_manager.job.pod_tracking import JobPodCounts, completed, deadline, ending
+from controller_manager.job.pods import PodChanges, moves, release
 from controller_manager.job.views import COLLECTION, FINALIZER, MANAGED_HERE, Job, JobStatus
-from controller_manager.ownership import OwnerKind, by_controller, claim, controlled, enqueue_owners, nearby
+from controller_manager.ownership import (
+    ControllerOwner,
+    by_controller,
+    claim,
+    controlled,
+    enqueue_owners,
+    owned_and_orphans,
+)
 from controller_manager.views import Condition, Pod
-from kubeclient.informer import Informers
+from kubeclient.informer import InformerFactory
 from kubeclient.plan import NOTHING, Action, Create, Delete, Event, Plan, merge_status, soonest
 from kubeclient.runner import Controller
 
@@ -32,7 +39,7 @@ from kubeclient.runner import Controller
 _POD = "pod:"
 #: What ends in the same second counts together, as with upstream, which waits so long after the first change of a pod.
 #: Otherwise the first of several pods that fail at once would have the others deleted, or a new index begun.
-TOGETHER_SECONDS = 1.0
+BATCH_SECONDS = 1.0
 
 
 class JobController(Controller):
@@ -41,7 +48,7 @@ class JobController(Controller):
     name = "job"
     max_delay = 60.0  # as in upstream: Jobs often wait for room in a quota, and no watch tells of that
 
-    def __init__(self, informers: Informers) -> None:
+    def __init__(self, informers: InformerFactory) -> None:
         self._jobs = informers.of(COLLECTION, Job)
         self._pods = informers.of("/api/v1/pods", Pod)
         self._pods.add_index("controller", by_controller)
@@ -70,15 +77,15 @@ class JobController(Controller):
         return Plan([left, *plan.batches], plan.requeue_after)
 
     def _plan(self, job: Job, now: float) -> Plan:
-        owner = OwnerKind("batch/v1", "Job", job.metadata)
-        pods, claims = claim(owner, job.spec.selector, nearby(self._pods, job.metadata), "/api/v1/pods")
+        owner = ControllerOwner("batch/v1", "Job", job.metadata)
+        pods, claims = claim(owner, job.spec.selector, owned_and_orphans(self._pods, job.metadata), "/api/v1/pods")
         for patch in claims:
             metadata = patch.body["metadata"]
             if "$patch" in metadata["ownerReferences"][0]:
                 metadata["$deleteFromPrimitiveList/finalizers"] = [FINALIZER]
             else:
                 metadata["finalizers"] = [FINALIZER]
-        counts = Tally(job, pods, now)
+        counts = JobPodCounts(job, pods, now)
         backoff = self._backoffs.get(job.metadata.key)
         if backoff is None or backoff.job != job.metadata.uid:  # this one may have the name of a deleted one
             backoff = self._backoffs[job.metadata.key] = Backoff(job.metadata.uid)
@@ -88,11 +95,11 @@ class JobController(Controller):
         may_end = outcome is not None or (lost_index and job.spec.maxFailedIndexes is not None)
         if may_end and counts.active and (counts.new_failed or counts.new_succeeded):
             backoff.decided_at = now if backoff.decided_at is None else backoff.decided_at
-            if (wait := backoff.decided_at + TOGETHER_SECONDS - now) > 0:
+            if (wait := backoff.decided_at + BATCH_SECONDS - now) > 0:
                 return Plan([claims], wait)
         if outcome is None:  # the next pod that ends has a second of its own
             backoff.decided_at = None
-        changes = Moves()
+        changes = PodChanges()
         if outcome is None and job.metadata.deletionTimestamp is None and not claims:
             changes = moves(counts, owner, backoff)
             if not changes.remove and not changes.create:
@@ -128,7 +135,7 @@ def _by_job(pod: Pod) -> list[str]:
     return [f"{pod.metadata.namespace}/{owner.name}"]
 
 
-def _next_status(counts: Tally, outcome: Condition | None, now: float) -> tuple[JobStatus, list[Pod]]:
+def _next_status(counts: JobPodCounts, outcome: Condition | None, now: float) -> tuple[JobStatus, list[Pod]]:
     job, old = counts.job, counts.job.status
     uncounted, done, released = counts.note(outcome)
     marked, start, when = list(old.conditions), old.startTime, timestamps.format(now)
@@ -182,7 +189,7 @@ def _as_json(status: JobStatus) -> dict[str, Any]:
     return {"uncountedTerminatedPods": {}, **found}
 
 
-def _events(owner: OwnerKind, old: JobStatus, new: JobStatus) -> list[Action]:
+def _events(owner: ControllerOwner, old: JobStatus, new: JobStatus) -> list[Action]:
     reference = owner.event_reference()
     found: list[Action] = []
     suspended, before = new.has("Suspended"), old.has("Suspended")
@@ -202,7 +209,7 @@ class TtlAfterFinishedController(Controller):
 
     name = "ttlafterfinished"
 
-    def __init__(self, informers: Informers) -> None:
+    def __init__(self, informers: InformerFactory) -> None:
         self.followed = self._jobs = informers.of(COLLECTION, Job)
 
     def reconcile(self, key: str, now: float) -> Plan:

@@ -30,7 +30,7 @@ def is_failed(job: Job, pod: Pod) -> bool:
     return pod.metadata.deletionTimestamp is not None and pod.status.phase != "Succeeded"
 
 
-def judge(policy: FailurePolicy | None, pod: Pod) -> PodFailureOutcome:
+def match_failure_policy(policy: FailurePolicy | None, pod: Pod) -> PodFailureOutcome:
     """Returns the outcome of the first podFailurePolicy rule that matches a failed pod."""
     place = f"{pod.metadata.namespace}/{pod.metadata.name}"
     for number, rule in enumerate((policy.rules if policy else None) or ()):

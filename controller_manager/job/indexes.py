@@ -2,8 +2,8 @@
 
 from collections.abc import Iterable, Sequence
 
-from apimachinery.integers import natural
-from controller_manager.job.failures import all_failures_of, failures_of, is_failed, judge
+from apimachinery.integers import parse_unsigned
+from controller_manager.job.failures import all_failures_of, failures_of, is_failed, match_failure_policy
 from controller_manager.job.views import FINALIZER, INDEX, Job, SuccessPolicy
 from controller_manager.views import Pod
 from kinds.batch.indexes import members
@@ -21,7 +21,7 @@ def text(indexes: Iterable[int]) -> str:
 
 
 def index_of(pod: Pod) -> int | None:
-    return natural(pod.metadata.annotations.get(INDEX, ""))
+    return parse_unsigned(pod.metadata.annotations.get(INDEX, ""))
 
 
 def is_valid(job: Job, pod: Pod) -> bool:
@@ -41,7 +41,7 @@ def failed(job: Job, pods: Sequence[Pod]) -> set[int]:
     for pod in pods:
         if limit is None or not (FINALIZER in pod.metadata.finalizers and is_valid(job, pod) and is_failed(job, pod)):
             continue
-        verdict = judge(job.spec.podFailurePolicy, pod)
+        verdict = match_failure_policy(job.spec.podFailurePolicy, pod)
         if verdict.action == "FailIndex" or (verdict.counts and failures_of(pod) >= limit):
             found.add(index_of(pod) or 0)
     return found

@@ -6,11 +6,18 @@ from itertools import islice
 
 from apimachinery import Obj
 from controller_manager.job import indexes
-from controller_manager.job.failures import Backoff, all_failures_of, delay, failures_of, finish_time, judge
-from controller_manager.job.tally import Tally
+from controller_manager.job.failures import (
+    Backoff,
+    all_failures_of,
+    delay,
+    failures_of,
+    finish_time,
+    match_failure_policy,
+)
+from controller_manager.job.pod_tracking import JobPodCounts
 from controller_manager.job.views import FAILURES, FINALIZER, IGNORED_FAILURES, INDEX, Job
-from controller_manager.ownership import OwnerKind
-from controller_manager.replicaset.controller import first_to_go
+from controller_manager.ownership import ControllerOwner
+from controller_manager.replicaset.controller import pods_to_delete
 from controller_manager.views import Pod, decoded
 from kubeclient.plan import Patch, soonest
 
@@ -21,45 +28,47 @@ NAME_ROOM = 253 - 5 - 1
 
 
 @dataclass(slots=True)
-class Moves:
+class PodChanges:
     remove: list[Pod] = field(default_factory=list)
     create: list[Obj] = field(default_factory=list)
     #: Seconds until pods may be created.
     wait: float | None = None
 
 
-def moves(counts: Tally, owner: OwnerKind, backoff: Backoff) -> Moves:
+def moves(counts: JobPodCounts, owner: ControllerOwner, backoff: Backoff) -> PodChanges:
     """Returns the Job's pods to create or to delete now, never both."""
     job, active = counts.job, counts.active
     if job.spec.suspend:
-        return Moves(remove=active[:BURST])
+        return PodChanges(remove=active[:BURST])
     if job.spec.completions is None:
         desired = len(active) if counts.succeeded > 0 else job.spec.parallelism
     else:
         desired = max(min(job.spec.completions - counts.succeeded, job.spec.parallelism), 0)
     surplus = indexes.to_remove(job, active) if job.spec.indexed else []
     rest = [pod for pod in active if pod not in surplus]
-    surplus += first_to_go(rest, active, max(len(rest) - desired, 0), counts.now)
+    surplus += pods_to_delete(rest, active, max(len(rest) - desired, 0), counts.now)
     if surplus:
-        return Moves(remove=surplus[:BURST])
+        return PodChanges(remove=surplus[:BURST])
     only_failed = job.spec.podReplacementPolicy == "Failed" or job.spec.podFailurePolicy is not None
     missing = desired - len(active) - (len(counts.terminating) if only_failed else 0)
     if missing <= 0:
-        return Moves()
+        return PodChanges()
     if job.spec.backoffLimitPerIndex is None and (wait := backoff.remaining(counts.now)) > 0:
-        return Moves(wait=wait)
+        return PodChanges(wait=wait)
     template = decoded(job.spec.template)  # all pods share it, since hundreds of large copies need gigabytes
     if not job.spec.indexed:
-        return Moves(create=[pod_for(job, owner, template, None, None)] * min(missing, BURST))
+        return PodChanges(create=[pod_for(job, owner, template, None, None)] * min(missing, BURST))
     return _by_index(counts, owner, template, min(missing, BURST), only_failed)
 
 
-def _by_index(counts: Tally, owner: OwnerKind, template: Obj, missing: int, only_failed: bool) -> Moves:
+def _by_index(
+    counts: JobPodCounts, owner: ControllerOwner, template: Obj, missing: int, only_failed: bool
+) -> PodChanges:
     job = counts.job
     present = [*counts.active, *(counts.terminating if only_failed else ())]
     excluded = counts.succeeded_indexes | counts.failed_indexes
     excluded |= {index for pod in present if (index := indexes.index_of(pod)) is not None}
-    result = Moves()
+    result = PodChanges()
     for index in islice((i for i in range(job.spec.completions or 0) if i not in excluded), missing):
         before = counts.last_failures.get(index)
         if before is not None:
@@ -71,7 +80,7 @@ def _by_index(counts: Tally, owner: OwnerKind, template: Obj, missing: int, only
     return result
 
 
-def pod_for(job: Job, owner: OwnerKind, template: Obj, index: int | None, before: Pod | None) -> Obj:
+def pod_for(job: Job, owner: ControllerOwner, template: Obj, index: int | None, before: Pod | None) -> Obj:
     given = template.get("metadata") or {}
     spec: Obj = template.get("spec") or {}
     name = job.metadata.name
@@ -98,7 +107,7 @@ def _failures(job: Job, before: Pod | None) -> dict[str, str]:
         return {}
     if before is None:
         return {FAILURES: "0"}
-    counts = judge(job.spec.podFailurePolicy, before).counts
+    counts = match_failure_policy(job.spec.podFailurePolicy, before).counts
     counted = failures_of(before)
     ignored = all_failures_of(before) - counted + (not counts)
     result = {FAILURES: str(counted + counts)}

@@ -10,9 +10,9 @@ from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from functools import partial
 
-from kubeclient.agreements import host_ports
-from kubeclient.agreements.host_ports import QUESTION, Port
-from kubeclient.agreements.load_balancers import Pool
+from kubeclient.contracts import host_ports
+from kubeclient.contracts.host_ports import CHECK_REQUEST, Port
+from kubeclient.contracts.load_balancers import LoadBalancerIPPool
 
 #: What all Services together may have on the nodes: each port is an annotation of every Node, and these are limited to
 #: 256 kB (`host_ports.MAX_ANSWER`).
@@ -62,7 +62,7 @@ class AddressAssignment:
 
 
 @dataclass(slots=True)
-class Claims:
+class PortOwners:
     """The Service that owns each port, on one address or on all nodes."""
 
     at: dict[tuple[str, Port], str] = field(default_factory=dict)
@@ -93,7 +93,7 @@ def bounded(requests: Sequence[AddressRequest]) -> tuple[list[AddressRequest], d
     return fitting, rejected
 
 
-def on_nodes(wish: AddressRequest, hosts: Sequence[Host], claims: Claims) -> AddressAssignment:
+def on_nodes(wish: AddressRequest, hosts: Sequence[Host], claims: PortOwners) -> AddressAssignment:
     """Assigns node IPs to a Service and records its ports in `claims`. Call it in order of precedence."""
     eligible = [host for host in hosts if host.address and host.family in wish.families]
     eligible = [host for host in eligible if wish.local_nodes is None or host.name in wish.local_nodes]
@@ -106,23 +106,25 @@ def on_nodes(wish: AddressRequest, hosts: Sequence[Host], claims: Claims) -> Add
         taken = [(port, _holder(wish, host, port, claims)) for port in wish.ports]
         users = [(f"{number}/{protocol.upper()}", who) for (protocol, number), who in taken if who]
         conflicts += [f"port {port} of node {host.name} is used by {who}" for port, who in users]
-        if not users and all(host.notes.get(port, QUESTION) != QUESTION for port in wish.ports):
+        if not users and all(host.notes.get(port, CHECK_REQUEST) != CHECK_REQUEST for port in wish.ports):
             granted.append(host.address)
     claims.given |= {(address, port): wish.key for address in granted for port in wish.ports}
     error = "; ".join(shortened(list(dict.fromkeys(conflicts))))  # a node may have two addresses
-    return AddressAssignment(tuple(sorted(granted)), complaint=error, waits_for="" if eligible else _lack(wish))
+    return AddressAssignment(
+        tuple(sorted(granted)), complaint=error, waits_for="" if eligible else _waiting_reason(wish)
+    )
 
 
 def shortened(parts: Sequence[str]) -> Sequence[str]:
     return [*parts[:MAX_NAMED], f"and {more} more"] if (more := len(parts) - MAX_NAMED) > 0 else parts
 
 
-def _lack(wish: AddressRequest) -> str:
+def _waiting_reason(wish: AddressRequest) -> str:
     is_local = wish.local_nodes is not None
     return "a node with a ready endpoint (externalTrafficPolicy is Local)" if is_local else "a node that is ready"
 
 
-def _holder(wish: AddressRequest, host: Host, port: Port, claims: Claims) -> str:
+def _holder(wish: AddressRequest, host: Host, port: Port, claims: PortOwners) -> str:
     """A load balancer that has the address keeps it, whatever others ask for later."""
     other = claims.given.get((host.address, port), "")
     if not other and host.address not in wish.present:
@@ -133,7 +135,7 @@ def _holder(wish: AddressRequest, host: Host, port: Port, claims: Claims) -> str
 def from_pool(
     requests: Sequence[AddressRequest],
     hosts: Sequence[Host],
-    pool: Pool,
+    pool: LoadBalancerIPPool,
     used: dict[str, str],
     named: dict[str, set[str]],
 ) -> dict[str, AddressAssignment]:
@@ -162,8 +164,10 @@ def from_pool(
         elif not error and request.requested and pool.find(request.requested) not in addresses:
             error = f"spec.loadBalancerIP: {request.requested} has another family than the Service or the pool"
         owners |= dict.fromkeys(addresses, f"Service {request.key}")
-        home = _home(request, addresses[0], nodes, ready) if addresses else ""
-        assignments[request.key] = AddressAssignment(addresses, home, error, "" if home or error else _lack(request))
+        home = _announcing_node(request, addresses[0], nodes, ready) if addresses else ""
+        assignments[request.key] = AddressAssignment(
+            addresses, home, error, "" if home or error else _waiting_reason(request)
+        )
     return assignments
 
 
@@ -175,7 +179,7 @@ def _owner(address: str, wish: AddressRequest, owners: Mapping[str, str], named:
 
 
 def _choose(
-    wish: AddressRequest, family: str, pool: Pool, owner_of: Callable[[str], str], untried: Iterator[str]
+    wish: AddressRequest, family: str, pool: LoadBalancerIPPool, owner_of: Callable[[str], str], untried: Iterator[str]
 ) -> tuple[str, str]:
     """(address, "") or ("", why there is none)"""
     if wish.requested and (":" in wish.requested) == (family == "IPv6"):
@@ -188,7 +192,7 @@ def _choose(
     return found, "" if found else f"all {pool.sizes[family]} addresses of the cluster's pool are in use"
 
 
-def _home(wish: AddressRequest, address: str, nodes: Mapping[str, bool], ready: Sequence[str]) -> str:
+def _announcing_node(wish: AddressRequest, address: str, nodes: Mapping[str, bool], ready: Sequence[str]) -> str:
     """Returns the node that announces the address: the current node if eligible, else one chosen by hash to spread
     load.
 
@@ -202,7 +206,9 @@ def _home(wish: AddressRequest, address: str, nodes: Mapping[str, bool], ready: 
     return ready[int.from_bytes(hashlib.sha256(address.encode()).digest()) % len(ready)] if ready else ""
 
 
-def questions(requests: Sequence[AddressRequest], host: Host, claims: Claims) -> dict[Port, str | None]:
+def port_annotation_changes(
+    requests: Sequence[AddressRequest], host: Host, claims: PortOwners
+) -> dict[Port, str | None]:
     """Returns changes to a Node's host-port annotations: new port requests, and None for obsolete annotations.
 
     Ports of other Services are not requested, or a load balancer with an address could add and so take them.
@@ -213,4 +219,4 @@ def questions(requests: Sequence[AddressRequest], host: Host, claims: Claims) ->
         for port in request.ports
         if (host.address, port) in claims.given or not claims.outside(host.address, port, request.key)
     }
-    return {port: QUESTION if port in wanted else None for port in sorted(wanted ^ host.notes.keys())}
+    return {port: CHECK_REQUEST if port in wanted else None for port in sorted(wanted ^ host.notes.keys())}

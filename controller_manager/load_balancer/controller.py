@@ -9,22 +9,22 @@ from ipaddress import ip_address
 
 import msgspec
 
-from component_base.troubles import Troubles
+from component_base.error_isolation import ErrorIsolator
 from controller_manager.conditions import set_condition, to_json
+from controller_manager.endpointslice.backend_pods import families
 from controller_manager.endpointslice.controller import COLLECTION
-from controller_manager.endpointslice.members import families
 from controller_manager.endpointslice.slices import service_of
 from controller_manager.load_balancer import assignment
-from controller_manager.load_balancer.assignment import AddressAssignment, AddressRequest, Claims, Host
+from controller_manager.load_balancer.assignment import AddressAssignment, AddressRequest, Host, PortOwners
 from controller_manager.views import Condition, EndpointSlice, Node, Service, condition
-from kubeclient.agreements import host_ports
-from kubeclient.agreements.load_balancers import CLASS, HOME, Pool
+from kubeclient.contracts import host_ports
+from kubeclient.contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION, CLASS, LoadBalancerIPPool
 from kubeclient.events import reference_to
-from kubeclient.informer import Informers
+from kubeclient.informer import InformerFactory
 from kubeclient.plan import Action, Batches, Event, Patch, Plan
 from kubeclient.rest import MERGE
 from kubeclient.runner import Controller
-from kubeclient.views import BalancerAddress, BalancerPort
+from kubeclient.views import BalancerPort, LoadBalancerIngress
 
 #: The only key: there is one decision for all Services.
 ALL = "load balancers"
@@ -38,19 +38,21 @@ EXCLUDED = "node.kubernetes.io/exclude-from-external-load-balancers"
 class LoadBalancerController(Controller):
     name = "load-balancer"
 
-    def __init__(self, informers: Informers, pool: Pool | None = None) -> None:
+    def __init__(self, informers: InformerFactory, pool: LoadBalancerIPPool | None = None) -> None:
         """Without a pool, Services get the nodes' own addresses."""
         self._services = informers.of("/api/v1/services", Service)
         self._nodes = informers.of("/api/v1/nodes", Node)
         self._slices = informers.of(COLLECTION, EndpointSlice)
         self._services.add_index("load balancer", lambda service: [ALL] if _is_ours(service) else [])
-        self._services.add_index("waiting", lambda service: [ALL] if _is_ours(service) and complaint(service) else [])
+        self._services.add_index(
+            "waiting", lambda service: [ALL] if _is_ours(service) and failure_message(service) else []
+        )
         self._services.add_index("former", lambda service: [ALL] if _is_former(service) else [])
         self._services.add_index("outside", _outside)
         self._services.add_index("external", lambda service: [ALL] if service.spec.externalIPs else [])
         self._slices.add_index("service", service_of)
         self._pool = pool
-        self._troubles = Troubles(self.name)
+        self._troubles = ErrorIsolator(self.name)
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
         def of_service(one: Service) -> list[str]:
@@ -85,11 +87,11 @@ class LoadBalancerController(Controller):
             results |= {request.key: assignment.on_nodes(request, hosts, claims) for request in requests}
         else:
             results = assignment.from_pool(requests, hosts, self._pool, *self._used(self._pool))
-            requests, claims = [], Claims()  # addresses of the pool have all their ports
+            requests, claims = [], PortOwners()  # addresses of the pool have all their ports
         # Services belong to many users: a rejected write for one Service or node must not stop the others.
         apart: list[Batches] = []
         for _, node in sorted(self._nodes.items()):
-            if changes := assignment.questions(requests if _serves(node) else [], _host(node), claims):
+            if changes := assignment.port_annotation_changes(requests if _serves(node) else [], _host(node), claims):
                 notes = {host_ports.annotation(port): text for port, text in changes.items()}
                 path = f"/api/v1/nodes/{node.metadata.name}/status"
                 apart.append([[Patch(path, {"metadata": {"annotations": notes}}, MERGE)]])
@@ -101,12 +103,12 @@ class LoadBalancerController(Controller):
     def _wish(self, service: Service) -> AddressRequest:
         spec, key = service.spec, service.metadata.key
         ports = tuple((port.protocol.lower(), port.port) for port in spec.ports)
-        home, nodes = service.metadata.annotations.get(HOME, ""), None
+        home, nodes = service.metadata.annotations.get(ANNOUNCING_NODE_ANNOTATION, ""), None
         if spec.externalTrafficPolicy == "Local":
             nodes = frozenset(_local_nodes(self._slices.indexed("service", key)))
         return AddressRequest(key, ports, _present(service), home, spec.loadBalancerIP, tuple(families(service)), nodes)
 
-    def _used(self, pool: Pool) -> tuple[dict[str, str], dict[str, set[str]]]:
+    def _used(self, pool: LoadBalancerIPPool) -> tuple[dict[str, str], dict[str, set[str]]]:
         """All nodes' addresses, and those that Services have in `externalIPs`, with who has them."""
         nodes = {one.address: f"node {name}" for name, node in self._nodes.items() for one in node.status.addresses}
         named: dict[str, set[str]] = {}
@@ -115,9 +117,9 @@ class LoadBalancerController(Controller):
                 named.setdefault(pool.find(address), set()).add(service.metadata.key)
         return nodes, named
 
-    def _claims(self, ours: list[Service], requests: Iterable[AddressRequest], hosts: Iterable[Host]) -> Claims:
+    def _claims(self, ours: list[Service], requests: Iterable[AddressRequest], hosts: Iterable[Host]) -> PortOwners:
         """What Services have as load balancers, and by their node ports and external addresses."""
-        claims = Claims()
+        claims = PortOwners()
         for service in reversed(ours):
             shown = service.status.loadBalancer.ingress
             ports = [(port.protocol.lower(), port.port) for one in shown for port in one.ports or ()]
@@ -140,9 +142,9 @@ class LoadBalancerController(Controller):
         text = verdict.complaint or (f"waiting for {verdict.waits_for}" if verdict.waits_for else "")
         current = Condition(READY, "True" if verdict.addresses else "False", reason, text)
         conditions = set_condition(status.conditions, current, now)
-        home = meta.annotations.get(HOME, "")
+        home = meta.annotations.get(ANNOUNCING_NODE_ANNOTATION, "")
         # The first of the nodes' addresses comes with the ports that the nodes have granted, the same on all.
-        ingress = [BalancerAddress(address, ipMode="VIP") for address in verdict.addresses]
+        ingress = [LoadBalancerIngress(address, ipMode="VIP") for address in verdict.addresses]
         if ingress and self._pool is None:
             ports = [BalancerPort(one.port, one.protocol) for one in service.spec.ports]
             ingress[0] = msgspec.structs.replace(ingress[0], ports=ports)
@@ -152,7 +154,7 @@ class LoadBalancerController(Controller):
         # With the version that was read, since others may have changed their conditions meanwhile.
         metadata: dict[str, object] = {"resourceVersion": meta.resourceVersion}
         if verdict.home != home:
-            metadata["annotations"] = {HOME: verdict.home or None}
+            metadata["annotations"] = {ANNOUNCING_NODE_ANNOTATION: verdict.home or None}
         balancer = {"ingress": msgspec.to_builtins(ingress) or None}
         status_now = {"loadBalancer": balancer, "conditions": to_json(conditions)}
         body = {"metadata": metadata, "status": status_now}
@@ -163,12 +165,12 @@ class LoadBalancerController(Controller):
             events.append(Event(reference, "Normal", ENSURED, text))
         if current.reason == WAITING and not verdict.addresses and conditions != status.conditions:
             events.append(Event(reference, "Normal", WAITING, f"Ensuring load balancer: {text}"))
-        if verdict.complaint and verdict.complaint != complaint(service):
+        if verdict.complaint and verdict.complaint != failure_message(service):
             events.append(Event(reference, "Warning", FAILED, f"Error syncing load balancer: {verdict.complaint}"))
         return [[Patch(f"{meta.path('/api/v1/services')}/status", body, MERGE)], events]
 
 
-def complaint(service: Service) -> str:
+def failure_message(service: Service) -> str:
     """Returns why a LoadBalancer Service lacks some or all addresses, from its status condition, or ""."""
     found = condition(service.status.conditions, READY)
     return found.message if found is not None and found.reason == FAILED else ""
@@ -189,7 +191,7 @@ def _is_former(service: Service) -> bool:
 def _forget(service: Service) -> Action:
     meta = service.metadata
     others = [one for one in service.status.conditions if one.type != READY]
-    notes = {"resourceVersion": meta.resourceVersion, "annotations": {HOME: None}}
+    notes = {"resourceVersion": meta.resourceVersion, "annotations": {ANNOUNCING_NODE_ANNOTATION: None}}
     path = f"{meta.path('/api/v1/services')}/status"
     return Patch(path, {"metadata": notes, "status": {"conditions": to_json(others) or None}}, MERGE)
 

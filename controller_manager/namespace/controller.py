@@ -13,23 +13,23 @@ import msgspec
 from apimachinery import Obj, timestamps
 from apimachinery.errors import StatusError, tolerate
 from component_base.tasks import for_each
-from controller_manager.views import AnyObject, Listed, Namespace
+from controller_manager.views import AnyObject, Namespace, ObjectList
 from kubeclient import discovery
 from kubeclient.discovery import Resource
-from kubeclient.informer import METADATA_LIST, Informers
+from kubeclient.informer import METADATA_LIST, InformerFactory
 from kubeclient.rest import MERGE, RestClient
-from kubeclient.runner import Syncer
+from kubeclient.runner import ImperativeController
 from kubeclient.views import Meta
 
 NAMESPACES, FINALIZER = "/api/v1/namespaces", "kubernetes"
-AT_ONCE = 8
+MAX_CONCURRENCY = 8
 #: So long after a deletion, another apiserver may still let somebody create an object in the namespace.
-HEARD_SECONDS = 5.0
+PROPAGATION_SECONDS = 5.0
 STALE = "Discovery failed for some groups, {} failing: unable to retrieve the complete list of server APIs: {}"
 
 
 @dataclass(slots=True)
-class Remains:
+class RemainingContent:
     """The objects, finalizers and errors left in a terminating namespace after one deletion pass."""
 
     counts: dict[str, int] = field(default_factory=dict)  # "pods." -> how many
@@ -47,12 +47,12 @@ class Remains:
         return not (self.counts or self.failures or self.discovery)
 
 
-class NamespaceController(Syncer):
+class NamespaceController(ImperativeController):
     """Deletes the contents of terminating namespaces, then finalizes them."""
 
     name = "namespace"
 
-    def __init__(self, informers: Informers, client: RestClient) -> None:
+    def __init__(self, informers: InformerFactory, client: RestClient) -> None:
         self._namespaces = informers.of(NAMESPACES, Namespace)
         self._client = client
         self._left: dict[str, list[Resource]] = {}
@@ -75,7 +75,7 @@ class NamespaceController(Syncer):
         current = await self._client.find(f"{NAMESPACES}/{key}")
         if current is None or current["metadata"].get("uid", "") != namespace.metadata.uid:
             return None
-        remains = await self._empty_kinds(key, self._left.pop(key, []), Remains())
+        remains = await self._empty_kinds(key, self._left.pop(key, []), RemainingContent())
         if remains.is_clean:
             remains = await self._empty(key)
         if remains.is_clean:
@@ -89,27 +89,27 @@ class NamespaceController(Syncer):
         return max(1.0, min(wait, 15.0))
 
     async def _finalize(self, current: Obj, lasted: float) -> float | None:
-        if lasted < HEARD_SECONDS:
+        if lasted < PROPAGATION_SECONDS:
             known = await self._client.find(f"{NAMESPACES}/default/endpoints/kubernetes") or {}
             if sum(len(one.get("addresses") or ()) for one in known.get("subsets") or ()) > 1:
-                return HEARD_SECONDS - lasted  # and then everything is looked at once more
+                return PROPAGATION_SECONDS - lasted  # and then everything is looked at once more
         spec = {"finalizers": [f for f in (current.get("spec") or {}).get("finalizers") or () if f != FINALIZER]}
         await self._client.replace(f"{NAMESPACES}/{current['metadata']['name']}/finalize", {**current, "spec": spec})
         return None
 
-    async def _empty(self, key: str) -> Remains:
+    async def _empty(self, key: str) -> RemainingContent:
         """A namespace stays while a group's own server is down, which may have objects in it."""
         stale: set[str] = set()
         try:
             kinds = await discovery.resources(self._client, stale)
         except StatusError as error:
-            return Remains(discovery=str(error))
+            return RemainingContent(discovery=str(error))
         kinds = [one for one in kinds if one.base not in stale]
         doomed = [r for r in kinds if r.namespaced and {"delete", "list"} <= set(r.verbs) and r.plural != "events"]
         doomed += [r for r in kinds if r.plural == "events" and not r.group]
         # Pods first: stopping them takes longest, and other objects should not disappear while they run (KEP-5080).
         pods = [r for r in doomed if r.plural == "pods" and not r.group]
-        remains = await self._empty_kinds(key, pods, Remains())
+        remains = await self._empty_kinds(key, pods, RemainingContent())
         if not remains.counts:
             await self._empty_kinds(key, [r for r in doomed if r not in pods], remains)
         if down := sorted(path.removeprefix("/apis/") for path in stale):
@@ -117,11 +117,11 @@ class NamespaceController(Syncer):
             remains.discovery = STALE.format(len(down), text)
         return remains
 
-    async def _empty_kinds(self, key: str, kinds: Sequence[Resource], remains: Remains) -> Remains:
-        await for_each(kinds, lambda kind: self._empty_kind(key, kind, remains), AT_ONCE)
+    async def _empty_kinds(self, key: str, kinds: Sequence[Resource], remains: RemainingContent) -> RemainingContent:
+        await for_each(kinds, lambda kind: self._empty_kind(key, kind, remains), MAX_CONCURRENCY)
         return remains
 
-    async def _empty_kind(self, key: str, resource: Resource, remains: Remains) -> None:
+    async def _empty_kind(self, key: str, resource: Resource, remains: RemainingContent) -> None:
         try:
             items = await self._list(key, resource)
             if not items:
@@ -147,7 +147,7 @@ class NamespaceController(Syncer):
 
     async def _list(self, key: str, resource: Resource) -> list[Meta]:
         response = await self._client.get_bytes(resource.path(key), accept=METADATA_LIST)
-        return [one.metadata for one in msgspec.json.decode(response, type=Listed[AnyObject]).items or ()]
+        return [one.metadata for one in msgspec.json.decode(response, type=ObjectList[AnyObject]).items or ()]
 
     async def _delete(self, key: str, resource: Resource, items: list[Meta]) -> None:
         options = {"apiVersion": "v1", "kind": "DeleteOptions", "propagationPolicy": "Background"}
@@ -160,7 +160,7 @@ class NamespaceController(Syncer):
             with tolerate(404):
                 await self._client.delete(resource.path(key, item.name), options)
 
-    async def _report(self, namespace: Namespace, remains: Remains, now: float) -> Obj | None:
+    async def _report(self, namespace: Namespace, remains: RemainingContent, now: float) -> Obj | None:
         """Returns the namespace if it was written."""
         deleted = timestamps.parse_or(namespace.metadata.deletionTimestamp, now)
         wanted = conditions_of(remains, is_late=now >= deleted + remains.longest_grace)
@@ -173,7 +173,7 @@ class NamespaceController(Syncer):
 
 
 #: For each condition of a deletion: reason and message if all is well, and those of a problem, which follows then.
-TOLD = {
+CONDITION_TEXTS = {
     "NamespaceDeletionDiscoveryFailure": (
         ("ResourcesDiscovered", "All resources successfully discovered"),
         ("DiscoveryFailed", ""),
@@ -197,14 +197,14 @@ TOLD = {
 }
 
 
-def conditions_of(remains: Remains, is_late: bool = True) -> list[Obj]:
+def conditions_of(remains: RemainingContent, is_late: bool = True) -> list[Obj]:
     failures = sorted(remains.failures + (remains.held_by_nobody if is_late else []))
     failed = f"{len(failures)} remaining: {', '.join(failures)}" if failures else ""
     content = ", ".join(f"{name} has {n} resource instances" for name, n in sorted(remains.counts.items()))
     holders = ", ".join(f"{name} in {n} resource instances" for name, n in sorted(remains.finalizers.items()))
     problems = remains.discovery, "", failed, content, holders
     found = []
-    for (kind, (good, bad)), problem in zip(TOLD.items(), problems, strict=True):
+    for (kind, (good, bad)), problem in zip(CONDITION_TEXTS.items(), problems, strict=True):
         reason, text = bad if problem else good
         found.append({"type": kind, "status": str(bool(problem)), "reason": reason, "message": text + problem})
     return found

@@ -9,7 +9,7 @@ from functools import lru_cache
 
 from controller_manager.views import Node
 from kinds.networking.service_ranges import Network
-from kubeclient.informer import Informers
+from kubeclient.informer import InformerFactory
 from kubeclient.plan import NOTHING, Event, Patch, Plan
 from kubeclient.rest import STRATEGIC
 from kubeclient.runner import Controller
@@ -18,7 +18,9 @@ from kubeclient.runner import Controller
 class NodeIpamController(Controller):
     name = "nodeipam"
 
-    def __init__(self, informers: Informers, cluster_cidr: str, masks: Mapping[int, int], services: str = "") -> None:
+    def __init__(
+        self, informers: InformerFactory, cluster_cidr: str, masks: Mapping[int, int], services: str = ""
+    ) -> None:
         """`cluster_cidr`, `services`: one range, or one of each IP family. `masks`: by version. Raises ValueError."""
         self._networks = [ipaddress.ip_network(cidr.strip()) for cidr in cluster_cidr.split(",")]
         if len({network.version for network in self._networks}) != len(self._networks):

@@ -2,7 +2,8 @@
 condition (upstream's pkg/controller/nodelifecycle).
 
 A node is alive while this process sees changes of its Lease or of Ready's heartbeat: other hosts' clocks do not matter.
-Taints that evict pods come at the rate of the node's zone (`zones.py`), and not while no zone has a node that reports.
+Taints that evict pods come at the rate of the node's zone (`eviction_rate.py`), and not while no zone has a node that
+reports.
 """
 
 from collections.abc import Callable, Sequence
@@ -13,11 +14,11 @@ import msgspec
 
 from apimachinery import timestamps
 from component_base.clock import Clock
-from controller_manager.node.zones import Evictions, Rates
+from controller_manager.node.eviction_rate import EvictionRates, ZoneEvictionLimiter
 from controller_manager.views import Lease, Node, Pod, Taint, by_node, condition, is_true
 from kubeclient.events import reference_to
 from kubeclient.failures import SuppressFailures
-from kubeclient.informer import Informers
+from kubeclient.informer import InformerFactory
 from kubeclient.plan import NOTHING, Action, Batches, Event, Patch, Plan, soonest
 from kubeclient.rest import MERGE, STRATEGIC, RestClient
 from kubeclient.runner import Controller
@@ -30,11 +31,11 @@ class NodeLifecycleController(Controller):
 
     def __init__(
         self,
-        informers: Informers,
+        informers: InformerFactory,
         clock: Clock,
         grace: float,
         startup_grace: float = 60.0,
-        rates: Rates | None = None,
+        rates: EvictionRates | None = None,
         client: RestClient | None = None,
     ) -> None:
         """After `grace` seconds without a sign of life a node counts as unreachable; a new one gets `startup_grace`.
@@ -42,7 +43,7 @@ class NodeLifecycleController(Controller):
         With a `client`, its Lease is read before: the watch may be late.
         """
         self._client = client
-        self._evictions = Evictions(rates or Rates())
+        self._evictions = ZoneEvictionLimiter(rates or EvictionRates())
         self._clock = clock
         self._grace = grace
         self._startup_grace = startup_grace
@@ -50,7 +51,7 @@ class NodeLifecycleController(Controller):
         self._leases = informers.of("/apis/coordination.k8s.io/v1/leases", Lease)
         self._pods = informers.of("/api/v1/pods", Pod)
         self._pods.add_index("node", by_node)
-        self._heard: dict[str, Heard] = {}
+        self._heard: dict[str, NodeHeartbeat] = {}
         self._worked_at = self._busy_since = clock.monotonic()
         #: Node -> the reference for its events.
         self._registered: dict[str, dict[str, Any]] = {}
@@ -93,7 +94,9 @@ class NodeLifecycleController(Controller):
         if heard is not None and heard.renewed == at:
             return False
         now = self._clock.monotonic()
-        self._heard[name] = Heard(at, heard.status, now, heard.was_ready) if heard is not None else Heard(at, (), now)
+        self._heard[name] = (
+            NodeHeartbeat(at, heard.status, now, heard.was_ready) if heard is not None else NodeHeartbeat(at, (), now)
+        )
         return True
 
     async def prepare(self, key: str) -> None:
@@ -119,7 +122,7 @@ class NodeLifecycleController(Controller):
             text = f"Node {key} event: Removing Node {key} from Controller"
             return NOTHING if gone is None else Plan([[Event(gone, "Normal", "RemovingNode", text)]])
         left = self._time_left(node)
-        changed = status_when_silent(node, now) if left <= 0 and not node.is_silent else None
+        changed = unreachable_status(node, now) if left <= 0 and not node.is_silent else None
         path = f"/api/v1/nodes/{key}"
         batch: list[Action] = []
         reference = {"apiVersion": "v1", "kind": "Node", "name": key, "uid": node.metadata.uid}
@@ -135,10 +138,10 @@ class NodeLifecycleController(Controller):
                 batch.append(Event(reference, "Normal", "NodeNotReady", text))
         # Taints wait until the watch shows new conditions. Then the node's version is known, and so is the zone's
         # state, with all nodes that fell silent together with this one.
-        taints = wanted_taints(node, now)
+        taints = desired_taints(node, now)
         wait = None if changed else self._may_evict(node, taints)
         if wait != 0:
-            taints = [taint for taint in taints if not drives_away(taint)]
+            taints = [taint for taint in taints if not is_eviction_taint(taint)]
         if not changed and _keys(taints) != _keys(node.spec.taints):
             meta = {"resourceVersion": node.metadata.resourceVersion}
             body = {"metadata": meta, "spec": {"taints": msgspec.to_builtins(taints) or None}}
@@ -156,11 +159,11 @@ class NodeLifecycleController(Controller):
 
     def _may_evict(self, node: Node, taints: Sequence[Taint]) -> float | None:
         """0 if the node may get the taints that evict its pods; seconds to wait; None if the time is unknown."""
-        if not any(map(drives_away, taints)):
+        if not any(map(is_eviction_taint, taints)):
             return 0
         if self._evictions.suspended:
             return None
-        if any(map(drives_away, node.spec.taints)):
+        if any(map(is_eviction_taint, node.spec.taints)):
             return 0  # one eviction taint replaces the other
         return self._evictions.wait(node.metadata.name, self._clock.monotonic())
 
@@ -169,7 +172,7 @@ class NodeLifecycleController(Controller):
         name, now = node.metadata.name, self._clock.monotonic()
         ready = condition(node.status.conditions, "Ready")  # problem detectors write others, also beside a dead kubelet
         shown = () if ready is None else (ready.lastHeartbeatTime,)
-        heard = self._heard.setdefault(name, Heard(None, shown, now))
+        heard = self._heard.setdefault(name, NodeHeartbeat(None, shown, now))
         if heard.status != shown:
             if heard.status or not node.is_silent:
                 heard.at = now
@@ -208,7 +211,7 @@ WATCHED = ("Ready", "MemoryPressure", "DiskPressure", "PIDPressure")
 
 
 @dataclass(slots=True)
-class Heard:
+class NodeHeartbeat:
     """The last observed heartbeat of a node."""
 
     renewed: str | None
@@ -218,7 +221,7 @@ class Heard:
     was_ready: bool = True
 
 
-def status_when_silent(node: Node, now: float) -> dict[str, Any]:
+def unreachable_status(node: Node, now: float) -> dict[str, Any]:
     """A strategic merge patch by which all watched conditions become Unknown; missing ones are added at the end."""
     changed, order = [], dict.fromkeys([*(one.type for one in node.status.conditions), *WATCHED])
     for kind in (one for one in order if one in WATCHED):
@@ -233,22 +236,24 @@ def status_when_silent(node: Node, now: float) -> dict[str, Any]:
     return {"$setElementOrder/conditions": [{"type": kind} for kind in order], "conditions": changed}
 
 
-def wanted_taints(node: Node, now: float) -> list[Taint]:
+def desired_taints(node: Node, now: float) -> list[Taint]:
     """All taints for the node: its other taints, and those that follow from its conditions."""
     known = {c.type: c.status for c in node.status.conditions}
     taint_key = {"False": NOT_READY, "Unknown": UNREACHABLE}.get(known.get("Ready", ""))
     effects = [(taint_key, "NoSchedule"), (taint_key, "NoExecute")] if taint_key else []
     if "Ready" not in known:  # nothing says that evictions should begin, or end
-        effects += [(t.key, t.effect) for t in node.spec.taints if drives_away(t)]
+        effects += [(t.key, t.effect) for t in node.spec.taints if is_eviction_taint(t)]
     effects += [(key, "NoSchedule") for kind, key in CONDITION_TAINTS.items() if known.get(kind) == "True"]
     if node.spec.unschedulable:
         effects.append((UNSCHEDULABLE, "NoSchedule"))
     present = {(t.key, t.effect): t for t in node.spec.taints}
-    result = [t for t in node.spec.taints if not (drives_away(t) or (t.key in OWN_TAINTS and t.effect == "NoSchedule"))]
+    result = [
+        t for t in node.spec.taints if not (is_eviction_taint(t) or (t.key in OWN_TAINTS and t.effect == "NoSchedule"))
+    ]
     added = timestamps.format(now)
     return result + [present.get(one) or Taint(*one, timeAdded=added) for one in effects]
 
 
-def drives_away(taint: Taint) -> bool:
+def is_eviction_taint(taint: Taint) -> bool:
     """Returns whether this is the not-ready or unreachable taint with the effect NoExecute."""
     return taint.effect == "NoExecute" and taint.key in (NOT_READY, UNREACHABLE)

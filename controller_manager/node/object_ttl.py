@@ -6,7 +6,7 @@ This is upstream's ttl-controller: in a large cluster, kubelets that read them e
 from collections.abc import Callable
 
 from controller_manager.views import Node
-from kubeclient.informer import Informers
+from kubeclient.informer import InformerFactory
 from kubeclient.plan import NOTHING, Patch, Plan
 from kubeclient.rest import STRATEGIC
 from kubeclient.runner import Controller
@@ -19,7 +19,7 @@ STEPS = ((0, 100, 0), (90, 500, 15), (450, 1000, 30), (900, 2000, 60), (1800, fl
 class ObjectTtlController(Controller):
     name = "ttlcontroller"
 
-    def __init__(self, informers: Informers) -> None:
+    def __init__(self, informers: InformerFactory) -> None:
         self._nodes = informers.of("/api/v1/nodes", Node)
         self._step = 0
 

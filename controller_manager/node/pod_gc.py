@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 from apimachinery import Obj, timestamps
 from controller_manager.views import Node, Pod, by_node, is_true
-from kubeclient.informer import Informers
+from kubeclient.informer import InformerFactory
 from kubeclient.plan import NOTHING, Action, Batches, Delete, Patch, Plan
 from kubeclient.rest import STRATEGIC, RestClient
 from kubeclient.runner import Controller
@@ -26,7 +26,7 @@ OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
 class PodGcController(Controller):
     name = "podgc"
 
-    def __init__(self, informers: Informers, client: RestClient, terminated_threshold: int = 12500) -> None:
+    def __init__(self, informers: InformerFactory, client: RestClient, terminated_threshold: int = 12500) -> None:
         self._client = client
         self._threshold = terminated_threshold
         self._pods = informers.of("/api/v1/pods", Pod)

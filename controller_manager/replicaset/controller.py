@@ -2,7 +2,7 @@
 pkg/controller/replicaset).
 
 - Pods that match and have no controller are adopted, others released. Nothing else happens until the watch shows that.
-- Pods that are missing are created, surplus ones deleted: first those that would be missed least (`first_to_go`).
+- Pods that are missing are created, surplus ones deleted: first those that would be missed least (`pods_to_delete`).
 - Rejected writes appear in the condition ReplicaFailure, with the message of the first error: later ones name other
   pods. The status is written only if it has changed. It waits for the next pod to be ready for minReadySeconds.
 - A set that is being deleted only keeps its status.
@@ -17,9 +17,16 @@ from typing import Any
 from apimachinery import timestamps
 from apimachinery.errors import StatusError
 from controller_manager import conditions, views
-from controller_manager.ownership import OwnerKind, by_controller, claim, controlled, enqueue_owners, nearby
+from controller_manager.ownership import (
+    ControllerOwner,
+    by_controller,
+    claim,
+    controlled,
+    enqueue_owners,
+    owned_and_orphans,
+)
 from controller_manager.views import Pod, condition
-from kubeclient.informer import Informer, Informers
+from kubeclient.informer import Informer, InformerFactory
 from kubeclient.plan import NOTHING, Action, Create, Delete, Plan
 from kubeclient.runner import Controller
 from kubeclient.views import LabelSelector
@@ -45,7 +52,7 @@ REPLICATION_CONTROLLERS = ReplicaKind(
 class ReplicaSetController(Controller):
     """Keeps the desired number of pods for ReplicaSets or ReplicationControllers."""
 
-    def __init__(self, informers: Informers, kind: ReplicaKind = REPLICA_SETS) -> None:
+    def __init__(self, informers: InformerFactory, kind: ReplicaKind = REPLICA_SETS) -> None:
         self.name = kind.kind.lower()
         self._kind = kind
         self._sets: Informer[Any] = informers.of(kind.collection, kind.view)
@@ -67,8 +74,8 @@ class ReplicaSetController(Controller):
         if replica_set is None:
             self._failures.pop(key, None)
             return NOTHING
-        owner = OwnerKind(self._kind.api_version, self._kind.kind, replica_set.metadata)
-        candidates = [pod for pod in nearby(self._pods, replica_set.metadata) if not pod.is_terminal]
+        owner = ControllerOwner(self._kind.api_version, self._kind.kind, replica_set.metadata)
+        candidates = [pod for pod in owned_and_orphans(self._pods, replica_set.metadata) if not pod.is_terminal]
         owned, claims = claim(owner, selector_of(replica_set), candidates, "/api/v1/pods")
         active = [pod for pod in owned if pod.metadata.deletionTimestamp is None]
         is_settled = replica_set.metadata.deletionTimestamp is None and not claims
@@ -78,7 +85,7 @@ class ReplicaSetController(Controller):
         status = self._status(replica_set, owned, active, self._failures.get(key, ""), now)
         return Plan([claims, status, moves], views.next_available(active, replica_set.spec.minReadySeconds, now))
 
-    def _moves(self, found: Any, owner: OwnerKind, active: list[Pod], now: float) -> list[Action]:
+    def _moves(self, found: Any, owner: ControllerOwner, active: list[Pod], now: float) -> list[Action]:
         path = f"/api/v1/namespaces/{found.metadata.namespace}/pods"
         surplus = len(active) - found.spec.replicas
         if not surplus:
@@ -86,7 +93,7 @@ class ReplicaSetController(Controller):
         if surplus < 0:
             body, announce = owner.pod(views.decoded(found.spec.template)), owner.makes
             return [Create(path, body, announce=announce) for _ in range(min(-surplus, BURST))]
-        going = first_to_go(active, self._related(found), min(surplus, BURST), now)
+        going = pods_to_delete(active, self._related(found), min(surplus, BURST), now)
         return [Delete(f"{path}/{pod.metadata.name}", pod.metadata.uid, announce=owner.removes) for pod in going]
 
     def _related(self, found: Any) -> list[Pod]:
@@ -127,7 +134,7 @@ DELETION_COST = "controller.kubernetes.io/pod-deletion-cost"
 _PHASES = {"Pending": 0, "Unknown": 1, "Running": 2}
 
 
-def first_to_go(pods: Sequence[Pod], related: Sequence[Pod], count: int, now: float) -> list[Pod]:
+def pods_to_delete(pods: Sequence[Pod], related: Sequence[Pod], count: int, now: float) -> list[Pod]:
     """Returns the `count` pods to delete on scale-down.
 
     The order is the documented one: unassigned, pending, not ready, lower deletion cost, more pods on the same node,

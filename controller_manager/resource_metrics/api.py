@@ -11,13 +11,13 @@ import msgspec
 
 from apimachinery import Obj, errors
 from component_base.late_httpx import httpx
-from controller_manager.resource_metrics import documents
-from controller_manager.resource_metrics.documents import GROUP, KINDS, VERSIONS
-from controller_manager.resource_metrics.kubelets import NodeUse
-from controller_manager.views import Listed
+from controller_manager.resource_metrics import responses
+from controller_manager.resource_metrics.responses import GROUP, KINDS, VERSIONS
+from controller_manager.resource_metrics.scraper import NodeUsage
+from controller_manager.views import ObjectList
 from kubeclient.rest import RestClient
 from kubeclient.views import BriefMeta, NodeWithKubelet
-from serving.delegated import PathAttributes, ResourceAttributes
+from serving.delegated_auth import PathAttributes, ResourceAttributes
 
 
 class _PodSpec(msgspec.Struct, frozen=True):
@@ -33,11 +33,11 @@ T = TypeVar("T")
 #: Up to so many are read one by one. Each autoscaler asks every 15 s, and all Nodes of a large cluster have 40 MB.
 FEW_NODES = 50
 #: Gets kubelets' URLs by node name, and tells what these nodes and their pods use, as `Kubelets.uses` does.
-Uses = Callable[[Mapping[str, str]], Awaitable[dict[str, NodeUse]]]
+Uses = Callable[[Mapping[str, str]], Awaitable[dict[str, NodeUsage]]]
 
 
 class ResourceMetricsApi:
-    """The request handler for metrics.k8s.io, a `serving.health.Api`."""
+    """The request handler for metrics.k8s.io, a `serving.health.AggregatedApi`."""
 
     #: Also covers paths that do not exist, so that frequent requests for them do not import the service's other pages.
     prefixes: tuple[str, ...] = ("/apis", "/openapi/")
@@ -58,8 +58,8 @@ class ResourceMetricsApi:
         """Returns the response body for a metrics, discovery or OpenAPI request. Raises StatusError."""
         for version in VERSIONS:
             if path.strip("/") == f"apis/{GROUP}/{version}":
-                return documents.discovery(version)
-        if path.startswith("/openapi/") and (described := documents.document(path)) is not None:
+                return responses.discovery(version)
+        if path.startswith("/openapi/") and (described := responses.document(path)) is not None:
             return described
         version, namespace, plural, name = _target(path)
         if plural not in KINDS or (plural == "nodes" and namespace):
@@ -80,29 +80,29 @@ class ResourceMetricsApi:
         if name and not items:
             raise errors.not_found(KINDS[plural].lower(), GROUP, f"{namespace}/{name}" if namespace else name)
         if "as=Table" in accept:
-            return documents.table(items)
+            return responses.table(items)
         if name:
             return {"kind": KINDS[plural], "apiVersion": f"{GROUP}/{version}", **items[0]}
         return {"kind": f"{KINDS[plural]}List", "apiVersion": f"{GROUP}/{version}", "metadata": {}, "items": items}
 
     async def _nodes(self, selection: Mapping[str, str]) -> list[Obj]:
-        nodes = await self._list("/api/v1/nodes", selection, Listed[NodeWithKubelet])
+        nodes = await self._list("/api/v1/nodes", selection, ObjectList[NodeWithKubelet])
         uses = await self._uses({node.metadata.name: node.server for node in nodes if node.server})
         found = []
         for node in sorted(nodes, key=lambda one: one.metadata.name):
             use = uses.get(node.metadata.name)
             if use is not None and use.node is not None:
-                found.append(documents.node_metrics(node.metadata.name, node.metadata.labels, use.node))
+                found.append(responses.node_metrics(node.metadata.name, node.metadata.labels, use.node))
         return found
 
     async def _pods(self, namespace: str, selection: Mapping[str, str]) -> list[Obj]:
         """Asks only the kubelets of these pods."""
         path = f"/api/v1/namespaces/{namespace}/pods" if namespace else "/api/v1/pods"
-        pods = await self._list(path, selection, Listed[_Pod])
+        pods = await self._list(path, selection, ObjectList[_Pod])
         wanted, nodes = {pod.spec.nodeName for pod in pods}, list[NodeWithKubelet]()
         for fields in [f"metadata.name={name}" for name in wanted] if len(wanted) <= FEW_NODES else [""]:
             query = {"resourceVersion": "0", "fieldSelector": fields}
-            nodes += await self._list("/api/v1/nodes", query, Listed[NodeWithKubelet])
+            nodes += await self._list("/api/v1/nodes", query, ObjectList[NodeWithKubelet])
         servers = {one.metadata.name: one.server for one in nodes if one.metadata.name in wanted and one.server}
         uses = await self._uses(servers)
         found = []
@@ -110,10 +110,10 @@ class ResourceMetricsApi:
             meta, use = pod.metadata, uses.get(pod.spec.nodeName)
             containers = use.pods.get((meta.namespace, meta.name)) if use is not None else None
             if containers:
-                found.append(documents.pod_metrics(meta.namespace, meta.name, meta.labels, containers))
+                found.append(responses.pod_metrics(meta.namespace, meta.name, meta.labels, containers))
         return found
 
-    async def _list(self, path: str, selection: Mapping[str, str], kind: type[Listed[T]]) -> list[T]:
+    async def _list(self, path: str, selection: Mapping[str, str], kind: type[ObjectList[T]]) -> list[T]:
         return msgspec.json.decode(await self._client.get_bytes(path, selection), type=kind).items or []
 
 

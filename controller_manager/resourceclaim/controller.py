@@ -10,19 +10,19 @@ from typing import Any
 
 from msgspec import to_builtins
 
-from controller_manager.ownership import OwnerKind
-from controller_manager.protection import protect
+from controller_manager.ownership import ControllerOwner
+from controller_manager.storage_protection import protect
 from controller_manager.views import Pod
-from kubeclient.agreements import devices
-from kubeclient.informer import Informers
-from kubeclient.plan import NOTHING, Action, Announce, Create, Delete, Event, Patch, Plan, merge_status
+from kubeclient.contracts import devices
+from kubeclient.informer import InformerFactory
+from kubeclient.plan import NOTHING, Action, Create, Delete, Event, OutcomeEvents, Patch, Plan, merge_status
 from kubeclient.runner import Controller
 from kubeclient.views import Meta
 
 _POD = "pod:"
 #: A user that the watch of pods does not show may still appear. It keeps its devices for so long at least, and until
 #: that watch has come as far as the claim's last change.
-DOUBT_SECONDS = 5.0
+MISSING_POD_GRACE_SECONDS = 5.0
 #: The status of a claim without devices, as a patch.
 FREE: dict[str, Any] = {"reservedFor": None, "allocation": None, "devices": None}
 #: Names get a hyphen and five random characters more, and have at most 63.
@@ -32,7 +32,7 @@ MAX_PREFIX = 57
 class ResourceClaimController(Controller):
     name = "resourceclaim-controller"
 
-    def __init__(self, informers: Informers) -> None:
+    def __init__(self, informers: InformerFactory) -> None:
         self._pods = informers.of("/api/v1/pods", Pod)
         self._claims = informers.of(devices.CLAIMS, devices.ResourceClaim)
         self._templates = informers.of(devices.TEMPLATES, devices.ClaimTemplate)
@@ -105,13 +105,13 @@ class ResourceClaimController(Controller):
     def _has(self, pod: Pod, wanted: devices.PodClaim) -> bool:
         try:
             name = devices.claim_name(wanted, pod.status.resourceClaimStatuses)
-        except devices.NotCreatedYet:
+        except devices.ClaimNotCreatedError:
             return False
         claim = self._claims.get(f"{pod.metadata.namespace}/{name}") if name is not None else None
         return name is None or (claim is not None and pod.metadata.uid in _owners(claim))
 
     def _creation(self, pod: Pod, wanted: devices.PodClaim, template_name: str) -> Action:
-        owner = OwnerKind("v1", "Pod", pod.metadata)
+        owner = ControllerOwner("v1", "Pod", pod.metadata)
         template = self._templates.get(f"{pod.metadata.namespace}/{template_name}")
         if template is None:
             missing = f'resource claim template "{template_name}": not found'
@@ -126,7 +126,7 @@ class ResourceClaimController(Controller):
         body = {**kind, "metadata": whole, "spec": template.spec.spec}
         failure = "FailedResourceClaimCreation", f"PodResourceClaim {wanted.name}: create ResourceClaim: {{error}}"
         path = f"/apis/resource.k8s.io/v1/namespaces/{pod.metadata.namespace}/resourceclaims"
-        return Create(path, body, announce=Announce(owner.event_reference(), failed=failure))
+        return Create(path, body, announce=OutcomeEvents(owner.event_reference(), failed=failure))
 
     def _reservations(self, pod: Pod) -> list[Action]:
         """For pods that came to their node without the scheduler."""
@@ -151,7 +151,7 @@ class ResourceClaimController(Controller):
             return Plan([[merge_status(claim.path, body, meta.resourceVersion)]])
         if users:
             doubtful = any(user.uid in self._missing for user in users)
-            return Plan(requeue_after=DOUBT_SECONDS) if doubtful else NOTHING
+            return Plan(requeue_after=MISSING_POD_GRACE_SECONDS) if doubtful else NOTHING
         # Other claims without devices keep the finalizer: the scheduler adds it before it writes an allocation.
         is_free = is_ending or (was_freed and status.allocation is None)
         actions = protect(meta, claim.path, devices.FINALIZER, False) if is_free else []
@@ -171,7 +171,7 @@ class ResourceClaimController(Controller):
             return not _is_done(pod)
         if consumer.uid in self._deleted:
             return False
-        is_new = now - self._missing.setdefault(consumer.uid, now) < DOUBT_SECONDS
+        is_new = now - self._missing.setdefault(consumer.uid, now) < MISSING_POD_GRACE_SECONDS
         if is_new or self._pods.is_behind(claim.resourceVersion):
             return True
         del self._missing[consumer.uid]

@@ -14,7 +14,7 @@ from apimachinery import timestamps
 from component_base import jwt
 from component_base.rng import Rng, suffix
 from controller_manager.views import AnyObject, Namespace, Secret
-from kubeclient.informer import Informers
+from kubeclient.informer import InformerFactory
 from kubeclient.plan import NOTHING, Action, Create, Delete, Patch, Plan
 from kubeclient.rest import MERGE, RestClient
 from kubeclient.runner import Controller
@@ -24,7 +24,7 @@ from kubeclient.views import Meta
 class ServiceAccountsController(Controller):
     name = "serviceaccount"
 
-    def __init__(self, informers: Informers) -> None:
+    def __init__(self, informers: InformerFactory) -> None:
         self._namespaces = informers.of("/api/v1/namespaces", Namespace)
         self._accounts = informers.of("/api/v1/serviceaccounts", AnyObject)
 
@@ -46,7 +46,7 @@ ACCOUNT_NAME = "kubernetes.io/service-account.name"
 ACCOUNT_UID = "kubernetes.io/service-account.uid"
 ISSUER = "kubernetes/serviceaccount"
 #: A manifest often has an account and its Secret, which may be seen here before the account.
-PATIENCE_SECONDS = 10.0
+ACCOUNT_GRACE_SECONDS = 10.0
 
 
 class TokensController(Controller):
@@ -55,7 +55,13 @@ class TokensController(Controller):
     name = "serviceaccount-token"
 
     def __init__(
-        self, informers: Informers, client: RestClient, key: jwt.PrivateKey, root_ca: bytes, rng: Rng, with_token: str
+        self,
+        informers: InformerFactory,
+        client: RestClient,
+        key: jwt.PrivateKey,
+        root_ca: bytes,
+        rng: Rng,
+        with_token: str,
     ) -> None:
         """`with_token`: the ServiceAccount (NAMESPACE/NAME) that gets a Secret automatically; "" for none."""
         self._client, self._key = client, key
@@ -94,12 +100,12 @@ class TokensController(Controller):
 
     def reconcile(self, key: str, now: float) -> Plan:
         if key in self._unseen:  # a broken watch may miss the whole life of that account
-            return Plan(requeue_after=PATIENCE_SECONDS)
+            return Plan(requeue_after=ACCOUNT_GRACE_SECONDS)
         account = self._accounts.get(key)
         batch: list[Action] = []
         has_one, wait = False, 0.0
         for secret in self._secrets.indexed("account", key):
-            left = timestamps.parse_or(secret.metadata.creationTimestamp, now) + PATIENCE_SECONDS - now
+            left = timestamps.parse_or(secret.metadata.creationTimestamp, now) + ACCOUNT_GRACE_SECONDS - now
             if account is None and left > 0:
                 wait = max(wait, left)
             elif account is None or not _belongs(secret, account):

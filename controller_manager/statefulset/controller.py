@@ -11,14 +11,14 @@ from collections.abc import Callable, Sequence
 
 from controller_manager import conditions, history
 from controller_manager.history import ControllerRevision
-from controller_manager.ownership import OwnerKind, by_controller, claim, enqueue_owners, nearby
+from controller_manager.ownership import ControllerOwner, by_controller, claim, enqueue_owners, owned_and_orphans
 from controller_manager.statefulset import identity
 from controller_manager.statefulset.identity import StatefulSet
-from controller_manager.statefulset.rollout import MAX_NEW, Moves, StatefulRollout, moves, status
+from controller_manager.statefulset.rollout import MAX_NEW, PodChanges, StatefulRollout, moves, status
 from controller_manager.views import Pod, decoded, next_available
-from kubeclient.agreements.volumes import CLAIMS, Claim
-from kubeclient.informer import Informers
-from kubeclient.plan import NOTHING, Action, Announce, Batches, Create, Delete, Event, Patch, Plan
+from kubeclient.contracts.volumes import CLAIMS, PersistentVolumeClaim
+from kubeclient.informer import InformerFactory
+from kubeclient.plan import NOTHING, Action, Batches, Create, Delete, Event, OutcomeEvents, Patch, Plan
 from kubeclient.rest import MERGE
 from kubeclient.runner import Controller
 
@@ -29,11 +29,11 @@ HASH_LABEL = "controller.kubernetes.io/hash"
 class StatefulSetController(Controller):
     name = "statefulset"
 
-    def __init__(self, informers: Informers) -> None:
+    def __init__(self, informers: InformerFactory) -> None:
         self._sets = informers.of(COLLECTION, StatefulSet)
         self._pods = informers.of("/api/v1/pods", Pod)
         self._revisions = informers.of(history.COLLECTION, ControllerRevision)
-        self._claims = informers.of(CLAIMS, Claim)
+        self._claims = informers.of(CLAIMS, PersistentVolumeClaim)
         self._pods.add_index("controller", by_controller)
         self._revisions.add_index("controller", by_controller)
 
@@ -42,10 +42,10 @@ class StatefulSetController(Controller):
         for owned in (self._pods, self._revisions):
             enqueue_owners(owned, self._sets, "StatefulSet", enqueue)
 
-        def on_claim(old: Claim | None, new: Claim | None) -> None:
+        def on_claim(old: PersistentVolumeClaim | None, new: PersistentVolumeClaim | None) -> None:
             # A pod may have waited until the claim of an earlier one is gone, or has lost its owner.
             # If the pod is there, a user took the owner away to save the data: to put it back at once would lose them.
-            if old is not None and (new is None or _keepers(old) != _keepers(new)):
+            if old is not None and (new is None or _ownership(old) != _ownership(new)):
                 stem, _, number = old.metadata.key.rpartition("-")
                 for found in self._sets.indexed("first claim", f"{stem}-0"):
                     if new is None or self._pods.get(f"{found.metadata.key}-{number}") is None:
@@ -61,13 +61,17 @@ class StatefulSetController(Controller):
         statefulset = self._sets.get(key)
         if statefulset is None or statefulset.spec.selector.is_empty:
             return NOTHING
-        owner = OwnerKind("apps/v1", "StatefulSet", statefulset.metadata)
+        owner = ControllerOwner("apps/v1", "StatefulSet", statefulset.metadata)
         selector = statefulset.spec.selector
         candidates = [
-            p for p in nearby(self._pods, statefulset.metadata) if identity.ordinal(statefulset, p.metadata) is not None
+            p
+            for p in owned_and_orphans(self._pods, statefulset.metadata)
+            if identity.ordinal(statefulset, p.metadata) is not None
         ]
         pods, pod_claims = claim(owner, selector, candidates, "/api/v1/pods")
-        revisions, claims = claim(owner, selector, nearby(self._revisions, statefulset.metadata), history.COLLECTION)
+        revisions, claims = claim(
+            owner, selector, owned_and_orphans(self._revisions, statefulset.metadata), history.COLLECTION
+        )
         if claims:  # one of them may be the present revision
             return Plan([[*pod_claims, *claims]])
         collisions = statefulset.status.collisionCount
@@ -80,7 +84,7 @@ class StatefulSetController(Controller):
         if statefulset.metadata.deletionTimestamp is not None:
             return Plan([pod_claims, change])
         # Adopted pods count only when the watch shows the adoption.
-        changes = Moves() if pod_claims else moves(view, pods)
+        changes = PodChanges() if pod_claims else moves(view, pods)
         work = self._work(statefulset, owner, changes)
         new = self._creations(view, owner, changes, known.get(current), shown.currentReplicas)
         live = {current, past.name, *(identity.revision_of(pod) for pod in pods)}
@@ -90,7 +94,12 @@ class StatefulSetController(Controller):
         return Plan(batches, next_available(pods, statefulset.spec.minReadySeconds, now), new, stops=True)
 
     def _creations(
-        self, view: StatefulRollout, owner: OwnerKind, wanted: Moves, current: ControllerRevision | None, old_pods: int
+        self,
+        view: StatefulRollout,
+        owner: ControllerOwner,
+        wanted: PodChanges,
+        current: ControllerRevision | None,
+        old_pods: int,
     ) -> list[Batches]:
         """For each pod from the first one on its missing claims, then the pod.
 
@@ -121,7 +130,7 @@ class StatefulSetController(Controller):
             new[number] = [self._missing_claims(found, owner, number), [pod]]
         return [new.get(number, ()) for number in range(found.start, max(new, default=found.start) + 1)]
 
-    def _work(self, found: StatefulSet, owner: OwnerKind, wanted: Moves) -> list[Sequence[Action]]:
+    def _work(self, found: StatefulSet, owner: ControllerOwner, wanted: PodChanges) -> list[Sequence[Action]]:
         going = [(pod.metadata, _announce(owner, "delete", pod.metadata.name)) for pod in wanted.delete]
         deletes = [Delete(meta.path("/api/v1/pods"), meta.uid, announce=announce) for meta, announce in going]
         patches: list[Action] = []
@@ -134,13 +143,13 @@ class StatefulSetController(Controller):
         done = [Event(owner.event_reference(), "Normal", "SuccessfulUpdate", text) for text in texts]
         return [retained, patches, done, deletes]
 
-    def _leaving_claim(self, found: StatefulSet, owner: OwnerKind, number: int) -> Claim | None:
+    def _leaving_claim(self, found: StatefulSet, owner: ControllerOwner, number: int) -> PersistentVolumeClaim | None:
         names = identity.claim_names(found, number).values()
         claims = (self._claims.get(f"{found.metadata.namespace}/{name}") for name in names)
         pod = f"{found.metadata.name}-{number}"
         return next((one for one in claims if one is not None and identity.is_leaving(one, owner, pod)), None)
 
-    def _missing_claims(self, statefulset: StatefulSet, owner: OwnerKind, number: int) -> list[Action]:
+    def _missing_claims(self, statefulset: StatefulSet, owner: ControllerOwner, number: int) -> list[Action]:
         namespace = statefulset.metadata.namespace
         path = f"/api/v1/namespaces/{namespace}/persistentvolumeclaims"
         creations: list[Action] = []
@@ -149,7 +158,7 @@ class StatefulSetController(Controller):
             if self._claims.get(f"{namespace}/{name}") is not None:
                 continue
             where = f"Pod {statefulset.metadata.name}-{number} in StatefulSet {statefulset.metadata.name}"
-            announce = Announce(
+            announce = OutcomeEvents(
                 owner.event_reference(),
                 ("SuccessfulCreate", f"Create Claim {name} {where} success"),
                 ("FailedCreate", f"Create Claim {name} for {where} failed error: {{error}}"),
@@ -158,7 +167,9 @@ class StatefulSetController(Controller):
             creations.append(Create(path, body, exists_is_fine=True, announce=announce))
         return creations
 
-    def _retained(self, found: StatefulSet, owner: OwnerKind, ready: Sequence[Pod]) -> tuple[list[Action], list[str]]:
+    def _retained(
+        self, found: StatefulSet, owner: ControllerOwner, ready: Sequence[Pod]
+    ) -> tuple[list[Action], list[str]]:
         """Changes of claims for the pods in `ready`, and the names of running pods that stay, but whose claims do."""
         actions: list[Action] = []
         updated: list[str] = []
@@ -183,12 +194,12 @@ class StatefulSetController(Controller):
         return actions, updated
 
 
-def _keepers(claim: Claim) -> tuple[object, ...]:
+def _ownership(claim: PersistentVolumeClaim) -> tuple[object, ...]:
     return claim.metadata.uid, claim.metadata.ownerReferences
 
 
-def _announce(owner: OwnerKind, verb: str, pod: str) -> Announce:
+def _announce(owner: ControllerOwner, verb: str, pod: str) -> OutcomeEvents:
     reason = verb.capitalize()
     where = f"{reason} Pod {pod} in StatefulSet {owner.meta.name}"
     done = f"Successful{reason}", f"{where} successful"
-    return Announce(owner.event_reference(), done, (f"Failed{reason}", f"{where} failed error: {{error}}"))
+    return OutcomeEvents(owner.event_reference(), done, (f"Failed{reason}", f"{where} failed error: {{error}}"))

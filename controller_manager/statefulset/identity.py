@@ -3,9 +3,9 @@
 from msgspec import Struct, to_builtins
 
 from apimachinery import Obj
-from controller_manager.ownership import OwnerKind
+from controller_manager.ownership import ControllerOwner
 from controller_manager.views import Pod, ReplicaSetSpec, ReplicasStatus, Strategy
-from kubeclient.agreements.volumes import Claim
+from kubeclient.contracts.volumes import PersistentVolumeClaim
 from kubeclient.plan import Patch
 from kubeclient.rest import MERGE
 from kubeclient.views import Meta, OwnerReference
@@ -85,7 +85,7 @@ def claim_names(found: StatefulSet, number: int) -> dict[str, str]:
     return {name: f"{name}-{found.metadata.name}-{number}" for name in names}
 
 
-def pod_for(statefulset: StatefulSet, owner: OwnerKind, number: int, template: Obj, revision: str) -> Obj:
+def pod_for(statefulset: StatefulSet, owner: ControllerOwner, number: int, template: Obj, revision: str) -> Obj:
     metadata, spec = template.get("metadata") or {}, dict(template.get("spec") or {})
     name = f"{statefulset.metadata.name}-{number}"
     claims = claim_names(statefulset, number)
@@ -104,7 +104,7 @@ def identity_labels(name: str, number: int) -> dict[str, str]:
     return {NAME_LABEL: name, INDEX_LABEL: str(number)}
 
 
-def claims_for(statefulset: StatefulSet, owner: OwnerKind, number: int) -> list[Obj]:
+def claims_for(statefulset: StatefulSet, owner: ControllerOwner, number: int) -> list[Obj]:
     """Builds the PVCs for an ordinal. The StatefulSet owns them if its whenDeleted policy is Delete."""
     claims = []
     for template in statefulset.spec.volumeClaimTemplates:
@@ -121,7 +121,7 @@ def claims_for(statefulset: StatefulSet, owner: OwnerKind, number: int) -> list[
     return claims
 
 
-def is_leaving(claim: Claim, owner: OwnerKind, pod: str) -> bool:
+def is_leaving(claim: PersistentVolumeClaim, owner: ControllerOwner, pod: str) -> bool:
     """Returns whether a PVC is terminating or owned by an earlier StatefulSet or pod, so that a new pod must wait."""
     if claim.metadata.deletionTimestamp is not None:
         return True
@@ -131,14 +131,16 @@ def is_leaving(claim: Claim, owner: OwnerKind, pod: str) -> bool:
     )
 
 
-def has_other_controller(found: StatefulSet, owner: OwnerKind, pod: Pod, claim: Claim) -> bool:
+def has_other_controller(found: StatefulSet, owner: ControllerOwner, pod: Pod, claim: PersistentVolumeClaim) -> bool:
     """Returns whether another controller owns the PVC although the retention policy says Delete."""
     if "Delete" not in (found.retention.whenScaled, found.retention.whenDeleted):
         return False
     return any(r.controller and not _is_ours(r, owner, pod) for r in claim.metadata.ownerReferences)
 
 
-def retain(statefulset: StatefulSet, owner: OwnerKind, pod: Pod, claim: Claim, condemned: bool) -> Patch | None:
+def retain(
+    statefulset: StatefulSet, owner: ControllerOwner, pod: Pod, claim: PersistentVolumeClaim, condemned: bool
+) -> Patch | None:
     """Returns a patch that sets a PVC's owner by the retention policy (KEP-1847), or None if no change is due.
 
     The owner is the StatefulSet, a pod that is being scaled down, or nobody.
@@ -147,11 +149,11 @@ def retain(statefulset: StatefulSet, owner: OwnerKind, pod: Pod, claim: Claim, c
     ours = [reference for reference in references if _is_ours(reference, owner, pod)]
     if any(reference.uid not in (owner.meta.uid, pod.metadata.uid) for reference in ours):
         return None  # it goes with an earlier set or pod
-    wanted: list[OwnerKind] = []
+    wanted: list[ControllerOwner] = []
     if has_other_controller(statefulset, owner, pod, claim):
         pass
     elif condemned and statefulset.retention.whenScaled == "Delete":
-        wanted = [OwnerKind("v1", "Pod", pod.metadata)]
+        wanted = [ControllerOwner("v1", "Pod", pod.metadata)]
     elif statefulset.retention.whenDeleted == "Delete":
         wanted = [owner]
     if {(r.uid, r.controller) for r in ours} == {(one.meta.uid, True) for one in wanted}:
@@ -162,10 +164,10 @@ def retain(statefulset: StatefulSet, owner: OwnerKind, pod: Pod, claim: Claim, c
     return Patch(claim.path, body, MERGE)
 
 
-def _is_ours(reference: OwnerReference, owner: OwnerKind, pod: Pod) -> bool:
+def _is_ours(reference: OwnerReference, owner: ControllerOwner, pod: Pod) -> bool:
     """Also if an earlier set or pod of the same name is meant."""
     return _is_of_set(reference, owner) or (reference.kind, reference.name) == ("Pod", pod.metadata.name)
 
 
-def _is_of_set(reference: OwnerReference, owner: OwnerKind) -> bool:
+def _is_of_set(reference: OwnerReference, owner: ControllerOwner) -> bool:
     return (reference.apiVersion, reference.kind, reference.name) == (owner.api_version, owner.kind, owner.meta.name)

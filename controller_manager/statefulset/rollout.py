@@ -11,7 +11,7 @@ MAX_NEW = 32
 
 
 @dataclass(slots=True)
-class Moves:
+class PodChanges:
     #: Pod numbers.
     create: list[int] = field(default_factory=list)
     #: Numbers of pods that may be waiting for their claims.
@@ -53,10 +53,10 @@ class StatefulRollout:
         return self.current if number < self.found.start + below else self.update
 
 
-def moves(view: StatefulRollout, pods: Sequence[Pod]) -> Moves:
+def moves(view: StatefulRollout, pods: Sequence[Pod]) -> PodChanges:
     found = view.found
-    result = Moves()
-    replicas, condemned = sorted_out(found, pods)
+    result = PodChanges()
+    replicas, condemned = split_by_ordinal(found, pods)
     if not _replicas(view, replicas, result) or not _condemned(view, replicas, condemned, result):
         return result
     if not result.delete and found.spec.updateStrategy.type != "OnDelete" and len(replicas) >= found.spec.replicas:
@@ -64,7 +64,7 @@ def moves(view: StatefulRollout, pods: Sequence[Pod]) -> Moves:
     return result
 
 
-def sorted_out(found: StatefulSet, pods: Sequence[Pod]) -> tuple[list[Pod | None], list[Pod]]:
+def split_by_ordinal(found: StatefulSet, pods: Sequence[Pod]) -> tuple[list[Pod | None], list[Pod]]:
     """Returns the pods by ordinal, None where missing, and the pods to scale down, highest ordinal first.
 
     spec.replicas may be two billion, so only as many ordinals are considered as can be filled now.
@@ -82,7 +82,7 @@ def sorted_out(found: StatefulSet, pods: Sequence[Pod]) -> tuple[list[Pod | None
     return replicas, [pod for _, pod in sorted(condemned, key=lambda each: -each[0])]
 
 
-def _replicas(view: StatefulRollout, replicas: Sequence[Pod | None], result: Moves) -> bool:
+def _replicas(view: StatefulRollout, replicas: Sequence[Pod | None], result: PodChanges) -> bool:
     """Returns False if further steps must wait."""
     for index, pod in enumerate(replicas):
         number = view.found.start + index
@@ -106,7 +106,9 @@ def _replicas(view: StatefulRollout, replicas: Sequence[Pod | None], result: Mov
     return True
 
 
-def _condemned(view: StatefulRollout, replicas: Sequence[Pod | None], condemned: Sequence[Pod], result: Moves) -> bool:
+def _condemned(
+    view: StatefulRollout, replicas: Sequence[Pod | None], condemned: Sequence[Pod], result: PodChanges
+) -> bool:
     result.retain += condemned
     if not view.in_order:
         if not result.create:  # first the new ones: if they are refused, the others stay
@@ -119,7 +121,7 @@ def _condemned(view: StatefulRollout, replicas: Sequence[Pod | None], condemned:
     return not condemned
 
 
-def _update(view: StatefulRollout, replicas: Sequence[Pod | None], result: Moves) -> None:
+def _update(view: StatefulRollout, replicas: Sequence[Pod | None], result: PodChanges) -> None:
     found = view.found
     strategy = found.spec.updateStrategy.rollingUpdate
     # Upstream's controller rounds down, although the field's description says up.

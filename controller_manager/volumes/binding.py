@@ -1,7 +1,7 @@
 """Binds PVs to PVCs in a crash-safe order, and moves PVs through Available, Bound, Released and reclaim."""
 
 from apimachinery import Obj
-from kubeclient.agreements import volumes
+from kubeclient.contracts import volumes
 from kubeclient.events import reference_to
 from kubeclient.informer import Informer
 from kubeclient.plan import NOTHING, Action, Event, Patch, Plan, merge_status
@@ -11,15 +11,15 @@ from kubeclient.rest import MERGE
 SIZE_BEFORE_RESIZE = "volume.alpha.kubernetes.io/pre-resize-capacity"
 
 
-def claim_reference(claim: volumes.Claim) -> Obj:
+def claim_reference(claim: volumes.PersistentVolumeClaim) -> Obj:
     return reference_to("v1", "PersistentVolumeClaim", claim.metadata)
 
 
-def volume_reference(volume: volumes.Volume) -> Obj:
+def volume_reference(volume: volumes.PersistentVolume) -> Obj:
     return reference_to("v1", "PersistentVolume", volume.metadata)
 
 
-def bind(volume: volumes.Volume, claim: volumes.Claim) -> Plan:
+def bind(volume: volumes.PersistentVolume, claim: volumes.PersistentVolumeClaim) -> Plan:
     """Reserves the volume, marks it Bound, writes its name into the claim, and marks the claim Bound; leaves out
     finished steps.
 
@@ -29,7 +29,7 @@ def bind(volume: volumes.Volume, claim: volumes.Claim) -> Plan:
     return Plan([reserved, set_phase(volume, "Bound"), _name_volume(volume, claim), _claim_status(volume, claim)])
 
 
-def reserve(volume: volumes.Volume, claim: volumes.Claim) -> list[Action]:
+def reserve(volume: volumes.PersistentVolume, claim: volumes.PersistentVolumeClaim) -> list[Action]:
     reference = volume.spec.claimRef
     if reference is not None and reference.uid == claim.metadata.uid:
         return []
@@ -40,13 +40,13 @@ def reserve(volume: volumes.Volume, claim: volumes.Claim) -> list[Action]:
     return [Patch(volume.path, body, MERGE, gone_is_fine=False)]
 
 
-def set_phase(volume: volumes.Volume, phase: str) -> list[Action]:
+def set_phase(volume: volumes.PersistentVolume, phase: str) -> list[Action]:
     if volume.status.phase == phase:
         return []
     return [merge_status(volume.path, {"phase": phase, "message": None, "reason": None})]
 
 
-def _name_volume(volume: volumes.Volume, claim: volumes.Claim) -> list[Action]:
+def _name_volume(volume: volumes.PersistentVolume, claim: volumes.PersistentVolumeClaim) -> list[Action]:
     notes: Obj = {}
     body: Obj = {}
     if claim.spec.volumeName != volume.metadata.name:
@@ -60,7 +60,7 @@ def _name_volume(volume: volumes.Volume, claim: volumes.Claim) -> list[Action]:
     return [Patch(claim.path, {**body, "metadata": {"uid": claim.metadata.uid, "annotations": notes}}, MERGE)]
 
 
-def _claim_status(volume: volumes.Volume, claim: volumes.Claim) -> list[Action]:
+def _claim_status(volume: volumes.PersistentVolume, claim: volumes.PersistentVolumeClaim) -> list[Action]:
     status: Obj = {}
     if claim.status.phase != "Bound":
         status["phase"] = "Bound"
@@ -84,7 +84,7 @@ ENDED = ("Released", "Failed")
 _HOST_PATH = "host_path deleter only supports /tmp/.+ but received provided {}"
 
 
-def follow_claim(volume: volumes.Volume, claims: Informer[volumes.Claim]) -> Plan:
+def sync_volume(volume: volumes.PersistentVolume, claims: Informer[volumes.PersistentVolumeClaim]) -> Plan:
     """Updates a volume's phase, and releases it when its claim is deleted.
 
     A released volume is never given to another claim, since it contains the old claim's data. The provisioner carries
@@ -118,9 +118,9 @@ def follow_claim(volume: volumes.Volume, claims: Informer[volumes.Claim]) -> Pla
     return Plan([[Patch(volume.path, {"metadata": meta, "spec": {"claimRef": left}}, MERGE)]])
 
 
-def _release(volume: volumes.Volume) -> Plan:
+def _release(volume: volumes.PersistentVolume) -> Plan:
     version = volume.metadata.resourceVersion  # somebody may have given it to another claim by now
-    error = None if volume.metadata.deletionTimestamp is not None else _complaint(volume)
+    error = None if volume.metadata.deletionTimestamp is not None else _reclaim_error(volume)
     if error is not None and volume.status.phase != "Failed":
         event = Event(volume_reference(volume), "Warning", *error)
         return Plan([[merge_status(volume.path, {"phase": "Failed", "message": error[1]}, version), event]])
@@ -128,7 +128,7 @@ def _release(volume: volumes.Volume) -> Plan:
     return NOTHING if volume.status.phase in ENDED else Plan([[released]])
 
 
-def _complaint(volume: volumes.Volume) -> tuple[str, str] | None:
+def _reclaim_error(volume: volumes.PersistentVolume) -> tuple[str, str] | None:
     policy = volume.spec.persistentVolumeReclaimPolicy
     if policy == "Recycle":
         return "VolumeFailedRecycle", "No recycler plugin found for the volume!"

@@ -9,13 +9,13 @@ from bisect import bisect_left, insort
 from collections.abc import Callable, Iterator
 
 from apimachinery import Obj
-from controller_manager.ownership import OwnerKind
-from controller_manager.protection import claims_of
+from controller_manager.ownership import ControllerOwner
+from controller_manager.storage_protection import claims_of
 from controller_manager.views import Pod
-from controller_manager.volumes.binding import bind, claim_reference, follow_claim
-from kubeclient.agreements import volumes
-from kubeclient.informer import Informers
-from kubeclient.plan import NOTHING, Action, Announce, Create, Event, Patch, Plan, merge_status
+from controller_manager.volumes.binding import bind, claim_reference, sync_volume
+from kubeclient.contracts import volumes
+from kubeclient.informer import InformerFactory
+from kubeclient.plan import NOTHING, Action, Create, Event, OutcomeEvents, Patch, Plan, merge_status
 from kubeclient.rest import MERGE
 from kubeclient.runner import Controller
 
@@ -36,9 +36,9 @@ class PersistentVolumeBinder(Controller):
 
     name = "persistentvolume-binder-controller"
 
-    def __init__(self, informers: Informers) -> None:
-        self._claims = informers.of(volumes.CLAIMS, volumes.Claim)
-        self._volumes = informers.of(volumes.VOLUMES, volumes.Volume)
+    def __init__(self, informers: InformerFactory) -> None:
+        self._claims = informers.of(volumes.CLAIMS, volumes.PersistentVolumeClaim)
+        self._volumes = informers.of(volumes.VOLUMES, volumes.PersistentVolume)
         self._classes = informers.of(volumes.CLASSES, volumes.StorageClass)
         self._pods = informers.of("/api/v1/pods", Pod)
         self._claims.add_index("class of unbound", lambda c: [] if c.is_bound else [c.class_name])
@@ -64,7 +64,7 @@ class PersistentVolumeBinder(Controller):
             class_name, place = self._entered[name] = new.class_name, volumes.preference(new, fewest_modes=True)
             insort(self._free.setdefault(class_name, []), place)
 
-    def _fitting(self, claim: volumes.Claim) -> Iterator[volumes.Volume]:
+    def _fitting(self, claim: volumes.PersistentVolumeClaim) -> Iterator[volumes.PersistentVolume]:
         """The free volumes that can serve it, the best first. Those that are too small are not looked at."""
         free, end = self._free.get(claim.class_name, []), 0
         while end < len(free):
@@ -78,7 +78,7 @@ class PersistentVolumeBinder(Controller):
         def unbound(*classes: str) -> list[str]:
             return [one.metadata.key for name in classes for one in self._claims.indexed("class of unbound", name)]
 
-        def of_volume(volume: volumes.Volume) -> list[str]:
+        def of_volume(volume: volumes.PersistentVolume) -> list[str]:
             ref = volume.spec.claimRef
             naming = [one.metadata.key for one in self._claims.indexed("volume", volume.metadata.name)]
             if ref is not None:
@@ -86,7 +86,9 @@ class PersistentVolumeBinder(Controller):
             # Waiting claims gain nothing from one that was free before this change.
             return naming + (unbound(volume.class_name) if self._volumes.get(volume.metadata.name) is volume else [])
 
-        def of_claim(claim: volumes.Claim) -> list[str]:  # it does not name all that are reserved for it
+        def of_claim(
+            claim: volumes.PersistentVolumeClaim,
+        ) -> list[str]:  # it does not name all that are reserved for it
             return [one.metadata.name for one in self._volumes.indexed("reserved for", claim.metadata.key)]
 
         self._claims.add_key_handler(enqueue)
@@ -98,7 +100,7 @@ class PersistentVolumeBinder(Controller):
     def reconcile(self, key: str, now: float) -> Plan:
         if "/" not in key:
             volume = self._volumes.get(key)
-            return NOTHING if volume is None else follow_claim(volume, self._claims)
+            return NOTHING if volume is None else sync_volume(volume, self._claims)
         claim = self._claims.get(key)
         self._chosen.pop(key, None)
         if claim is None:
@@ -112,7 +114,7 @@ class PersistentVolumeBinder(Controller):
     def failed(self, key: str, error: Exception) -> None:
         self._chosen.pop(key, None)
 
-    def _keep(self, claim: volumes.Claim) -> Plan:
+    def _keep(self, claim: volumes.PersistentVolumeClaim) -> Plan:
         if not claim.spec.volumeName:
             message = "Bound claim has lost reference to PersistentVolume. Data on the volume is lost!"
             return _lose(claim, "ClaimLost", message)
@@ -124,7 +126,7 @@ class PersistentVolumeBinder(Controller):
             return _lose(claim, "ClaimMisbound", message)
         return bind(volume, claim)
 
-    def _take_named(self, claim: volumes.Claim) -> Plan:
+    def _take_named(self, claim: volumes.PersistentVolumeClaim) -> Plan:
         """Binds a claim in which a user has written a volume's name."""
         volume = self._volumes.get(claim.spec.volumeName)
         if volume is None:
@@ -138,7 +140,7 @@ class PersistentVolumeBinder(Controller):
         text = f'volume "{volume.metadata.name}" already bound to a different claim.'
         return _wait(claim, Event(claim_reference(claim), "Warning", "FailedBinding", text))
 
-    def _find(self, claim: volumes.Claim) -> Plan:
+    def _find(self, claim: volumes.PersistentVolumeClaim) -> Plan:
         storage_class = self._classes.get(claim.class_name) if claim.class_name else None
         waits = storage_class is not None and storage_class.waits_for_consumer
         reserved = self._volumes.indexed("reserved for", claim.metadata.key)
@@ -168,7 +170,7 @@ class PersistentVolumeBinder(Controller):
         text = "no persistent volumes available for this claim and no storage class is set"
         return _wait(claim, Event(claim_reference(claim), "Normal", "FailedBinding", text))
 
-    def _provision(self, claim: volumes.Claim, storage_class: volumes.StorageClass | None) -> Plan:
+    def _provision(self, claim: volumes.PersistentVolumeClaim, storage_class: volumes.StorageClass | None) -> Plan:
         """External provisioners create volumes; the claim's annotations name the responsible one."""
         reference = claim_reference(claim)
         if storage_class is None:
@@ -190,7 +192,7 @@ class PersistentVolumeBinder(Controller):
         return _wait(claim, Event(reference, "Normal", "ExternalProvisioning", text), *actions)
 
 
-def _wait(claim: volumes.Claim, *actions: Action) -> Plan:
+def _wait(claim: volumes.PersistentVolumeClaim, *actions: Action) -> Plan:
     """The claim stays Pending with an event. It is checked again later, since not every helpful change triggers it."""
     status_patch = (
         [merge_status(claim.path, {"phase": "Pending", **NO_VOLUME})] if claim.status.phase != "Pending" else []
@@ -198,7 +200,7 @@ def _wait(claim: volumes.Claim, *actions: Action) -> Plan:
     return Plan([[*actions, *status_patch]], requeue_after=RESYNC)
 
 
-def _lose(claim: volumes.Claim, reason: str, message: str) -> Plan:
+def _lose(claim: volumes.PersistentVolumeClaim, reason: str, message: str) -> Plan:
     if claim.status.phase == "Lost":
         return NOTHING
     event = Event(claim_reference(claim), "Warning", reason, message)
@@ -210,8 +212,8 @@ class ExpandController(Controller):
 
     name = "persistentvolume-expander-controller"
 
-    def __init__(self, informers: Informers) -> None:
-        self._claims = informers.of(volumes.CLAIMS, volumes.Claim)
+    def __init__(self, informers: InformerFactory) -> None:
+        self._claims = informers.of(volumes.CLAIMS, volumes.PersistentVolumeClaim)
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
         self._claims.add_key_handler(enqueue, shown=_wanted)
@@ -224,20 +226,20 @@ class ExpandController(Controller):
         return Plan([[Event(claim_reference(claim), "Normal", "ExternalExpanding", text)]])
 
 
-def _wanted(claim: volumes.Claim) -> int:
+def _wanted(claim: volumes.PersistentVolumeClaim) -> int:
     return volumes.storage(claim.spec.resources.requests)
 
 
 class EphemeralVolumeController(Controller):
     name = "ephemeral-volume-controller"
 
-    def __init__(self, informers: Informers) -> None:
+    def __init__(self, informers: InformerFactory) -> None:
         self._pods = informers.of("/api/v1/pods", Pod)
-        self._claims = informers.of(volumes.CLAIMS, volumes.Claim)
+        self._claims = informers.of(volumes.CLAIMS, volumes.PersistentVolumeClaim)
         self._pods.add_index("ephemeral claim", claims_of)
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
-        def of_claim(claim: volumes.Claim) -> list[str]:
+        def of_claim(claim: volumes.PersistentVolumeClaim) -> list[str]:
             return [pod.metadata.key for pod in self._pods.indexed("ephemeral claim", claim.metadata.key)]
 
         def of_pod(pod: Pod) -> list[str]:
@@ -254,7 +256,7 @@ class EphemeralVolumeController(Controller):
 
     def _claim(self, pod: Pod, volume: str, source: Obj) -> list[Action]:
         name, template = f"{pod.metadata.name}-{volume}", source.get("volumeClaimTemplate") or {}
-        owner = OwnerKind("v1", "Pod", pod.metadata)
+        owner = ControllerOwner("v1", "Pod", pod.metadata)
         found = self._claims.get(f"{pod.metadata.namespace}/{name}")
         if found is not None:
             if any(o.uid == pod.metadata.uid and o.controller for o in found.metadata.ownerReferences):
@@ -267,6 +269,6 @@ class EphemeralVolumeController(Controller):
         kind = {"apiVersion": "v1", "kind": "PersistentVolumeClaim"}
         body = {**kind, "metadata": meta, "spec": template.get("spec") or {}}
         refused = "FailedBinding", f"ephemeral volume {volume}: create PVC {name}: {{error}}"
-        announce = Announce(owner.event_reference(), failed=refused)
+        announce = OutcomeEvents(owner.event_reference(), failed=refused)
         path = f"/api/v1/namespaces/{pod.metadata.namespace}/persistentvolumeclaims"
         return [Create(path, body, announce=announce)]

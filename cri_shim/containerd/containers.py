@@ -6,37 +6,39 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from component_base.rpc import Code, RpcError
-from component_base.shared_trees import remove_tree
+from component_base.safe_paths import remove_tree
 from cri_shim import records
-from cri_shim.assembly import RESTART_SECONDS, answer_of
-from cri_shim.backend import NewContainer
+from cri_shim.backend import ContainerCreateRequest
 from cri_shim.containerd.containerd_records import ContainerdRecords
-from cri_shim.containerd.image_mounts import layers_for, mount_images, release_images, unsynced
-from cri_shim.containerd_client import KEPT, Containerd
+from cri_shim.containerd.image_mounts import idmapped_layers, mount_images, release_images, volatile_mounts
+from cri_shim.containerd_client import GC_ROOT_LABELS, Containerd
 from cri_shim.containers.inputs import container_inputs, image_volumes
 from cri_shim.containers.rootfs import layer_directories, read_file
 from cri_shim.containers.users import resolve_user
-from cri_shim.core import Core
+from cri_shim.core import ShimContext
 from cri_shim.images.image_catalog import ImageCatalog
 from cri_shim.oci.oci_spec import container_spec
 from cri_shim.records import ContainerRecord
+from cri_shim.runtime_backend import RESTART_SECONDS, retry_while_unavailable
 from cri_shim.stdio.container_io import ContainerIO
 from skiff_pb.containerd import containerd_pb2 as pb
 from skiff_pb.cri import runtime_pb2 as cri
 
 
 class ContainerdContainers:
-    def __init__(self, core: Core, containerd: Containerd, records: ContainerdRecords, catalog: ImageCatalog) -> None:
+    def __init__(
+        self, core: ShimContext, containerd: Containerd, records: ContainerdRecords, catalog: ImageCatalog
+    ) -> None:
         self._core, self._containerd, self._records, self._catalog = core, containerd, records, catalog
         #: The mounts of containers that were not started yet, which containerd need not be asked for again.
         self._layers: dict[str, Sequence[pb.Mount]] = {}
 
-    async def create(self, record: ContainerRecord, wanted: NewContainer) -> None:
+    async def create(self, record: ContainerRecord, wanted: ContainerCreateRequest) -> None:
         core, containerd, config = self._core, self._containerd, wanted.config
         record.id = core.new_id()
         labels = {records.KIND_LABEL: "container", records.SANDBOX_LABEL: record.sandbox_id}
         try:
-            layers = await containerd.prepare_snapshot(record.id, wanted.image.chain, KEPT | labels)
+            layers = await containerd.prepare_snapshot(record.id, wanted.image.chain, GC_ROOT_LABELS | labels)
             images = await mount_images(core, containerd, self._catalog, record.id, config.mounts)
             accounts = ("/etc/passwd", "/etc/group")
             found = [await asyncio.to_thread(read_file, layer_directories(layers), path) for path in accounts]
@@ -83,7 +85,7 @@ class ContainerdContainers:
                 if error.code != Code.UNAVAILABLE:
                     raise
                 # The process may run all the same. If its start counted as failed, a Job would do its work twice.
-                await answer_of(lambda: self._go_on(record, io), self._core.clock, RESTART_SECONDS)
+                await retry_while_unavailable(lambda: self._resume_start(record, io), self._core.clock, RESTART_SECONDS)
         except Exception:
             io.close(remove=True)
             raise
@@ -92,10 +94,12 @@ class ContainerdContainers:
     async def _run(self, record: ContainerRecord, io: ContainerIO) -> None:
         core, containerd, config = self._core, self._containerd, record.container_config()
         mounts = self._layers.pop(record.id, None) or await containerd.snapshot_mounts(record.id)
-        mounts = await asyncio.to_thread(unsynced, mounts, core.traits)
+        mounts = await asyncio.to_thread(volatile_mounts, mounts, core.traits)
         users = config.linux.security_context.namespace_options.userns_options
         directory = os.path.join(core.settings.state, "layers", record.id)
-        with layers_for(users, core.store.sandbox(record.sandbox_id).namespace("user"), mounts, directory) as mapped:
+        with idmapped_layers(
+            users, core.store.sandbox(record.sandbox_id).namespace("user"), mounts, directory
+        ) as mapped:
             record.pid = await containerd.create_task(
                 record.id,
                 mapped,
@@ -106,7 +110,7 @@ class ContainerdContainers:
             )
         await containerd.start(record.id)
 
-    async def _go_on(self, record: ContainerRecord, io: ContainerIO) -> None:
+    async def _resume_start(self, record: ContainerRecord, io: ContainerIO) -> None:
         """Completes a start during which containerd went down."""
         task = await self._containerd.task(record.id)
         try:

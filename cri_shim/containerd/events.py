@@ -12,7 +12,7 @@ from cri_shim import linux_syscalls
 from cri_shim.cgroups import CgroupReader
 from cri_shim.containerd.containers import ContainerdContainers
 from cri_shim.containerd_client import MARK_TOPIC, Containerd
-from cri_shim.core import Core, Running
+from cri_shim.core import ShimContext, TransientState
 from cri_shim.records import ContainerRecord
 from cri_shim.stdio.container_io import ContainerIO
 from skiff_pb.containerd import containerd_pb2 as pb
@@ -27,7 +27,7 @@ LATE_EVENT_SECONDS = 6.0
 
 class ContainerdEvents:
     def __init__(
-        self, core: Core, containerd: Containerd, containers: ContainerdContainers, cgroups: CgroupReader
+        self, core: ShimContext, containerd: Containerd, containers: ContainerdContainers, cgroups: CgroupReader
     ) -> None:
         self._core, self._containerd = core, containerd
         self._containers, self._cgroups = containers, cgroups
@@ -108,7 +108,7 @@ class ContainerdEvents:
                 parent = sandbox.pod_config().linux.cgroup_parent if sandbox else ""
                 record.oom_killed = await asyncio.to_thread(self._cgroups.oom_kills, parent, record.id) > 0
             record.exit_code, record.exited_at = status, at.ToNanoseconds() if at.seconds else core.now_ns()
-            await self._core.save_end(record)  # first: only the task knows the code, and this process may be killed
+            await self._core.save_exit(record)  # first: only the task knows the code, and this process may be killed
             await self._delete_task(container_id)
             await self._core.container_ended(record, status, record.exited_at)
 
@@ -181,7 +181,7 @@ class ContainerdEvents:
         await self._containers.signal(record.id, 9)
         await self._delete_task(record.id)
 
-    async def _look_again(self, record: ContainerRecord, running: Running) -> None:
+    async def _look_again(self, record: ContainerRecord, running: TransientState) -> None:
         try:
             async with running.lock:
                 task = await self._containerd.task(record.id)
@@ -192,7 +192,7 @@ class ContainerdEvents:
         except RpcError as error:
             logger.info("containerd is away again (%s), and then all are looked at", error.message)
 
-    async def _follow_output(self, record: ContainerRecord, running: Running) -> None:
+    async def _follow_output(self, record: ContainerRecord, running: TransientState) -> None:
         """One container's files must not keep the others from being followed, so errors are only logged."""
         io = self._containers.output(record)
         try:

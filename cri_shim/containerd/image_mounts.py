@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from component_base import mounting
 from cri_shim import records
 from cri_shim.containerd_client import Containerd
-from cri_shim.core import Core
+from cri_shim.core import ShimContext
 from cri_shim.images.image_catalog import ImageCatalog
 from cri_shim.oci.oci_resources import HostTraits
 from skiff_pb.containerd import containerd_pb2 as pb
@@ -22,7 +22,7 @@ from skiff_pb.cri import runtime_pb2 as cri
 LABELS = {records.KIND_LABEL: "image-volume"}
 
 
-def _folder(core: Core, container_id: str) -> str:
+def _mount_directory(core: ShimContext, container_id: str) -> str:
     return os.path.join(core.settings.state, "image-mounts", container_id)
 
 
@@ -31,7 +31,7 @@ def view_key(container_id: str, index: int) -> str:
 
 
 async def mount_images(
-    core: Core, containerd: Containerd, catalog: ImageCatalog, container_id: str, mounts: Sequence[cri.Mount]
+    core: ShimContext, containerd: Containerd, catalog: ImageCatalog, container_id: str, mounts: Sequence[cri.Mount]
 ) -> dict[str, str]:
     """Mounts a container's image volumes, and returns their host directories by container path.
 
@@ -45,16 +45,18 @@ async def mount_images(
         if image is None:
             raise ValueError(f"the image {mount.image.image} of the volume at {mount.container_path} is not here")
         layers = await containerd.view_snapshot(view_key(container_id, index), image.chain, LABELS)
-        target = os.path.join(_folder(core, container_id), str(index))
+        target = os.path.join(_mount_directory(core, container_id), str(index))
         await asyncio.to_thread(_mount, layers, target)
         found[mount.container_path] = await asyncio.to_thread(_inside, target, mount.image_sub_path)
     return found
 
 
-async def release_images(core: Core, containerd: Containerd, container_id: str, mounts: Sequence[cri.Mount]) -> None:
+async def release_images(
+    core: ShimContext, containerd: Containerd, container_id: str, mounts: Sequence[cri.Mount]
+) -> None:
     indexes = [index for index, mount in enumerate(mounts) if mount.image.image]
     if indexes:
-        await asyncio.to_thread(unmount_all, _folder(core, container_id))
+        await asyncio.to_thread(unmount_all, _mount_directory(core, container_id))
     for index in indexes:
         await containerd.remove_snapshot(view_key(container_id, index))
 
@@ -91,7 +93,7 @@ def unmount_all(folder: str) -> None:
     os.rmdir(folder)
 
 
-def unsynced(mounts: Sequence[pb.Mount], traits: HostTraits) -> Sequence[pb.Mount]:
+def volatile_mounts(mounts: Sequence[pb.Mount], traits: HostTraits) -> Sequence[pb.Mount]:
     """Adds the overlayfs option `volatile` (Linux 5.10), so that a writable layer is never synced to disk. Blocks.
 
     No container outlives a host crash: the kubelet creates a new one. But unmounting an ordinary overlay syncs the
@@ -115,7 +117,7 @@ def unsynced(mounts: Sequence[pb.Mount], traits: HostTraits) -> Sequence[pb.Moun
 
 
 @contextmanager
-def layers_for(
+def idmapped_layers(
     users: cri.UserNamespace, namespace: str, mounts: Sequence[pb.Mount], folder: str
 ) -> Iterator[Sequence[pb.Mount]]:
     """Yields the rootfs mounts with layers idmapped for a user namespace; unchanged if the pod uses host users.
@@ -131,7 +133,7 @@ def layers_for(
     try:
         for layer, target in zip(options["lowerdir"].split(":"), lower, strict=True):
             os.makedirs(target)
-            mounting.bind_for_users(layer, target, namespace)
+            mounting.bind_idmapped(layer, target, namespace)
         os.chown(options["upperdir"], users.uids[0].host_id, users.gids[0].host_id)
         options["lowerdir"] = ":".join(lower)
         given = [f"{name}={value}" if value else name for name, value in options.items()]

@@ -13,13 +13,13 @@ from collections.abc import Mapping
 from component_base.rpc import Code, RpcError, ignore_missing
 from cri_shim import linux_syscalls, records
 from cri_shim.containerd.containerd_records import ContainerdRecords
-from cri_shim.containerd.image_mounts import layers_for, unsynced
-from cri_shim.containerd_client import KEPT, Containerd
-from cri_shim.core import Core
+from cri_shim.containerd.image_mounts import idmapped_layers, volatile_mounts
+from cri_shim.containerd_client import GC_ROOT_LABELS, Containerd
+from cri_shim.core import ShimContext
 from cri_shim.images.built_in import pause_image
 from cri_shim.images.image_catalog import ImageCatalog, ImageInfo
 from cri_shim.images.image_load import ImageLoader
-from cri_shim.oci.oci_security import own_users
+from cri_shim.oci.oci_security import user_namespace_mappings
 from cri_shim.oci.oci_spec import sandbox_spec, sandbox_sysctls
 from cri_shim.records import SandboxRecord
 from cri_shim.settings import DEFAULT_PAUSE_IMAGE, ShimSettings
@@ -33,7 +33,7 @@ _IPC_SETTINGS = frozenset(
 )
 
 
-def own_namespaces(config: cri.PodSandboxConfig) -> tuple[str, ...]:
+def namespaces_to_pin(config: cri.PodSandboxConfig) -> tuple[str, ...]:
     """Returns the namespaces to create and pin for a pod, named as in /proc/PID/ns; empty if it needs a pause
     container.
     """
@@ -45,12 +45,12 @@ def own_namespaces(config: cri.PodSandboxConfig) -> tuple[str, ...]:
     return (*found, "user") if options.userns_options.uids else found
 
 
-def pins(settings: ShimSettings, sandbox_id: str, kinds: tuple[str, ...]) -> dict[str, str]:
+def pin_paths(settings: ShimSettings, sandbox_id: str, kinds: tuple[str, ...]) -> dict[str, str]:
     state = settings.sandbox_state(sandbox_id)
     return {kind: settings.netns(sandbox_id) if kind == "net" else os.path.join(state, kind) for kind in kinds}
 
 
-def kernel_settings(sysctls: Mapping[str, str], kinds: tuple[str, ...]) -> dict[str, str]:
+def sysctl_files(sysctls: Mapping[str, str], kinds: tuple[str, ...]) -> dict[str, str]:
     """Returns the files below /proc/sys for a pod's sysctls. Raises ValueError for one that would change the whole
     host.
     """
@@ -70,7 +70,12 @@ def kernel_settings(sysctls: Mapping[str, str], kinds: tuple[str, ...]) -> dict[
 
 class ContainerdSandboxes:
     def __init__(
-        self, core: Core, containerd: Containerd, records: ContainerdRecords, catalog: ImageCatalog, loader: ImageLoader
+        self,
+        core: ShimContext,
+        containerd: Containerd,
+        records: ContainerdRecords,
+        catalog: ImageCatalog,
+        loader: ImageLoader,
     ) -> None:
         self._core, self._containerd, self._records = core, containerd, records
         self._catalog, self._loader = catalog, loader
@@ -80,16 +85,16 @@ class ContainerdSandboxes:
         record.id = core.new_id()
         if record.network_list:
             record.netns = core.settings.netns(record.id)
-        kinds = own_namespaces(config)
+        kinds = namespaces_to_pin(config)
         options = config.linux.security_context.namespace_options
-        own_users(options, core.traits)  # before anything is made
+        user_namespace_mappings(options, core.traits)  # before anything is made
         users = "".join(f"{one.container_id} {one.host_id} {one.length}\n" for one in options.userns_options.uids)
         if not kinds:
             image = await self._pause_image()
-            userns = pins(core.settings, record.id, ("user",)) if users else {}
+            userns = pin_paths(core.settings, record.id, ("user",)) if users else {}
             spec = sandbox_spec(record.id, config, record.netns, core.traits, core.read_profile, userns.get("user", ""))
             labels = {records.KIND_LABEL: "sandbox"}
-            await self._containerd.prepare_snapshot(record.id, image.chain, KEPT | labels)
+            await self._containerd.prepare_snapshot(record.id, image.chain, GC_ROOT_LABELS | labels)
             await self._containerd.create_container(
                 record.id,
                 image=core.settings.pause_image,
@@ -102,10 +107,10 @@ class ContainerdSandboxes:
             if record.netns:
                 await linux_syscalls.create_namespaces({"net": record.netns, **userns}, users=users)
             return
-        settings = kernel_settings(sandbox_sysctls(config), kinds)
+        settings = sysctl_files(sandbox_sysctls(config), kinds)
         await self._records.save(record)
         hostname = config.hostname if "uts" in kinds else ""
-        await linux_syscalls.create_namespaces(pins(core.settings, record.id, kinds), hostname, settings, users)
+        await linux_syscalls.create_namespaces(pin_paths(core.settings, record.id, kinds), hostname, settings, users)
 
     async def _pause_image(self) -> ImageInfo:
         settings = self._core.settings
@@ -120,15 +125,15 @@ class ContainerdSandboxes:
         return image
 
     async def start(self, record: SandboxRecord) -> None:
-        if kinds := own_namespaces(record.pod_config()):
-            record.pinned = pins(self._core.settings, record.id, kinds)
+        if kinds := namespaces_to_pin(record.pod_config()):
+            record.pinned = pin_paths(self._core.settings, record.id, kinds)
             return
         mounts = await self._containerd.snapshot_mounts(record.id)
-        mounts = await asyncio.to_thread(unsynced, mounts, self._core.traits)
+        mounts = await asyncio.to_thread(volatile_mounts, mounts, self._core.traits)
         users = record.pod_config().linux.security_context.namespace_options.userns_options
-        own = pins(self._core.settings, record.id, ("user",))["user"]
+        own = pin_paths(self._core.settings, record.id, ("user",))["user"]
         directory = f"{self._core.settings.state}/layers/{record.id}"
-        with layers_for(users, own, mounts, directory) as mapped:
+        with idmapped_layers(users, own, mounts, directory) as mapped:
             record.pid = await self._containerd.create_task(record.id, mapped)
         await self._containerd.start(record.id)
 

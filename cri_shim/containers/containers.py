@@ -5,9 +5,9 @@ import logging
 import os
 
 from component_base.rpc import Code, RpcError
-from component_base.tasks import to_the_end
-from cri_shim.backend import ContainerBackend, ImageBackend, NewContainer
-from cri_shim.core import Core
+from component_base.tasks import run_shielded
+from cri_shim.backend import ContainerBackend, ContainerCreateRequest, ImageBackend
+from cri_shim.core import ShimContext
 from cri_shim.oci.oci_resources import linux_resources
 from cri_shim.records import ContainerRecord
 from cri_shim.views import signal_number
@@ -20,7 +20,7 @@ KILL_WAIT = 60.0
 
 
 class Containers:
-    def __init__(self, core: Core, backend: ContainerBackend, images: ImageBackend) -> None:
+    def __init__(self, core: ShimContext, backend: ContainerBackend, images: ImageBackend) -> None:
         self._core, self._backend, self._images = core, backend, images
         self._reserved: set[str] = set()
 
@@ -60,7 +60,7 @@ class Containers:
                 stop_signal=stop_signal,
                 created_at=core.now_ns(),
             )
-            await self._backend.create(record, NewContainer(sandbox, config, sandbox_config, image, target))
+            await self._backend.create(record, ContainerCreateRequest(sandbox, config, sandbox_config, image, target))
             core.store.containers[record.id] = record
             return record.id
         except (ValueError, OSError) as error:
@@ -70,7 +70,7 @@ class Containers:
 
     async def start(self, container_id: str) -> None:
         """Starts a container. Shielded from cancellation, so that the record always shows whether a process exists."""
-        await to_the_end(self._start_locked(self._core.store.container(container_id)))
+        await run_shielded(self._start_locked(self._core.store.container(container_id)))
 
     async def _start_locked(self, record: ContainerRecord) -> None:
         core = self._core
@@ -89,7 +89,7 @@ class Containers:
                 message = error.message if isinstance(error, RpcError) else str(error)
                 record.pid, record.finished_at = 0, core.now_ns()
                 record.exit_code, record.reason, record.message = 128, "StartError", message
-                await core.save_end(record)
+                await core.save_exit(record)
                 try:
                     await self._backend.signal(record.id, SIGKILL)
                     await self._backend.release(record.id)
@@ -107,12 +107,12 @@ class Containers:
     async def stop(self, container_id: str, timeout: float) -> None:
         """Sends the stop signal, waits `timeout` seconds, then sends SIGKILL. Returns when the container has ended."""
         record = self._core.store.container(container_id)
-        if timeout > 0 and await self._ends_of(record, signal_number(record.stop_signal or "SIGTERM"), timeout):
+        if timeout > 0 and await self._signal_and_wait(record, signal_number(record.stop_signal or "SIGTERM"), timeout):
             return
-        if not await self._ends_of(record, SIGKILL, KILL_WAIT):
+        if not await self._signal_and_wait(record, SIGKILL, KILL_WAIT):
             raise RpcError(Code.DEADLINE_EXCEEDED, f"container {record.id} does not end after SIGKILL")
 
-    async def _ends_of(self, record: ContainerRecord, number: int, seconds: float) -> bool:
+    async def _signal_and_wait(self, record: ContainerRecord, number: int, seconds: float) -> bool:
         running = self._core.store.running(record.id)
         # It may still be starting, or its task is just being deleted: containerd fails a signal that meets this.
         async with running.lock:

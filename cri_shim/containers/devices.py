@@ -14,7 +14,16 @@ from cri_shim.oci.oci_spec import Edits, HostDevice
 from skiff_pb.cri import runtime_pb2 as cri
 
 # A container gets its own versions of these.
-OWN = {"/dev/pts", "/dev/shm", "/dev/fd", "/dev/mqueue", "/dev/console", "/dev/.lxc", "/dev/.lxd-mounts", "/dev/.udev"}
+PER_CONTAINER_PATHS = {
+    "/dev/pts",
+    "/dev/shm",
+    "/dev/fd",
+    "/dev/mqueue",
+    "/dev/console",
+    "/dev/.lxc",
+    "/dev/.lxd-mounts",
+    "/dev/.udev",
+}
 
 
 def host_device(path: str) -> HostDevice | None:
@@ -31,7 +40,7 @@ def all_host_devices(root: str = "/dev") -> list[HostDevice]:
     """Returns all devices of the host, for privileged containers."""
     found: list[HostDevice] = []
     for entry in sorted(os.scandir(root), key=lambda each: each.name):
-        if entry.path in OWN or entry.is_symlink():
+        if entry.path in PER_CONTAINER_PATHS or entry.is_symlink():
             continue
         if entry.is_dir():
             found += all_host_devices(entry.path)
@@ -63,12 +72,12 @@ def requested(devices: list[cri.Device]) -> list[tuple[HostDevice, str, str]]:
 
 
 #: Files of the later directory take precedence.
-FOLDERS = (Path("/etc/cdi"), Path("/var/run/cdi"))
+CDI_SPEC_DIRS = (Path("/etc/cdi"), Path("/var/run/cdi"))
 #: Without these, an edit cannot be applied.
-NEEDED = {"deviceNodes": ("path",), "mounts": ("hostPath", "containerPath"), "hooks": ("hookName", "path")}
+REQUIRED_FIELDS = {"deviceNodes": ("path",), "mounts": ("hostPath", "containerPath"), "hooks": ("hookName", "path")}
 
 
-def edits_for(names: Sequence[str], directories: Iterable[Path] = FOLDERS) -> list[Edits]:
+def cdi_edits(names: Sequence[str], directories: Iterable[Path] = CDI_SPEC_DIRS) -> list[Edits]:
     """Resolves CDI device names to containerEdits, with file-wide edits first.
 
     Raises ValueError unless exactly one CDI spec file describes each device.
@@ -105,7 +114,7 @@ def _described(path: Path) -> list[tuple[str, Edits, Edits]]:
         general = spec.get("containerEdits") or {}
         found = [(f"{spec['kind']}={one['name']}", general, one.get("containerEdits") or {}) for one in spec["devices"]]
         for edits in (general, *(special for _, _, special in found)):
-            for part, keys in NEEDED.items():
+            for part, keys in REQUIRED_FIELDS.items():
                 for one in edits.get(part) or ():
                     if missing := [key for key in keys if key not in one]:
                         raise ValueError(f"{part} without {', '.join(missing)}")

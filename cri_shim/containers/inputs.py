@@ -7,11 +7,11 @@ from typing import Any
 
 from component_base import mount_table
 from component_base.isolated_io import isolated
-from cri_shim.backend import NewContainer
+from cri_shim.backend import ContainerCreateRequest
 from cri_shim.containers import devices
-from cri_shim.containers.devices import edits_for
-from cri_shim.containers.rootfs import copy_folder, layer_directories
-from cri_shim.core import Core
+from cri_shim.containers.devices import cdi_edits
+from cri_shim.containers.rootfs import copy_directory, layer_directories
+from cri_shim.core import ShimContext
 from cri_shim.oci.oci_spec import BindMount, ContainerInputs, ResolvedUser
 from cri_shim.sandboxes import sandbox_files
 from skiff_pb.containerd import containerd_pb2 as pb
@@ -49,15 +49,15 @@ def image_volumes(
             continue
         source = os.path.join(root, "volumes", str(index))
         os.makedirs(source, mode=0o755)
-        copy_folder(layer_directories(layers), clean, source)
+        copy_directory(layer_directories(layers), clean, source)
         binds.append(BindMount(source, clean))
     return binds
 
 
 async def container_inputs(
-    core: Core,
+    core: ShimContext,
     container_id: str,
-    wanted: NewContainer,
+    wanted: ContainerCreateRequest,
     user: ResolvedUser,
     volumes: Sequence[BindMount] = (),
     images: Mapping[str, str] | None = None,
@@ -83,7 +83,7 @@ async def container_inputs(
         binds=[*own, *volumes],
         image_mounts=images or {},
         devices=await isolated(sandbox.id, devices.requested, list(config.devices)),
-        device_edits=await asyncio.to_thread(edits_for, [one.name for one in config.CDI_devices])
+        device_edits=await asyncio.to_thread(cdi_edits, [one.name for one in config.CDI_devices])
         if config.CDI_devices
         else [],
         host_devices=await asyncio.to_thread(devices.all_host_devices) if context.privileged else [],

@@ -10,18 +10,18 @@ from dataclasses import dataclass, field
 from component_base.rpc import Code, RpcError
 from cri_shim import linux_syscalls
 from cri_shim.backend import CommandBackend
-from cri_shim.core import Core
+from cri_shim.core import ShimContext
 from cri_shim.records import ContainerRecord
 from cri_shim.stdio.log_file import LogFile
 from cri_shim.streaming.channels import CommandChannels
-from cri_shim.streaming.server import Ticket
+from cri_shim.streaming.server import StreamRequest
 from skiff_pb.cri import runtime_pb2 as cri
 
 MAX_COLLECTED = 16 << 20
 
 
 @dataclass(slots=True)
-class Collected:
+class OutputBuffer:
     """Keeps output up to a limit; further output is read and dropped, so that the process does not block."""
 
     data: bytearray = field(default_factory=bytearray)
@@ -33,7 +33,7 @@ class Collected:
 class Processes:
     """Implements exec, attach and port-forward for the streaming server, and ExecSync."""
 
-    def __init__(self, core: Core, backend: CommandBackend) -> None:
+    def __init__(self, core: ShimContext, backend: CommandBackend) -> None:
         self._core, self._backend = core, backend
 
     def running_container(self, container_id: str) -> ContainerRecord:
@@ -46,7 +46,7 @@ class Processes:
         """Returns exit code, output and errors. After `timeout` seconds the process is killed; 0 means no limit."""
         record = self.running_container(container_id)
         failed = "failed to exec in container"
-        output, errors = Collected(), Collected()
+        output, errors = OutputBuffer(), OutputBuffer()
         try:
             async with asyncio.timeout(timeout or None):
                 channels = CommandChannels(stdout=output.write, stderr=errors.write)
@@ -59,14 +59,14 @@ class Processes:
             raise RpcError(error.code, f"{failed}: {error.message}") from error
         return code, bytes(output.data), bytes(errors.data)
 
-    async def exec(self, ticket: Ticket, channels: CommandChannels) -> int:
+    async def exec(self, ticket: StreamRequest, channels: CommandChannels) -> int:
         try:
             record = self.running_container(ticket.target)
             return await self._backend.execute(record, ticket.command, channels, tty=ticket.wanted.tty)
         except RpcError as error:
             raise RuntimeError(f"failed to exec in container: {error.message}") from error
 
-    async def attach(self, ticket: Ticket, channels: CommandChannels) -> int:
+    async def attach(self, ticket: StreamRequest, channels: CommandChannels) -> int:
         """Attaches a client to a container. If it has just exited, a client that read the log gets the remaining
         output.
         """
@@ -76,7 +76,7 @@ class Processes:
             if record.container_config().stdin_once:  # it gets earlier output at once, also that of this wait
                 await channels.settle()
             if record.state == cri.CONTAINER_EXITED and is_welcome:
-                for name, text in await asyncio.to_thread(_said_after, record, max(ticket.heard, 0)):
+                for name, text in await asyncio.to_thread(_output_after, record, max(ticket.heard, 0)):
                     await channels.say(name, text)
             else:
                 await self._backend.attach(self.running_container(record.id), channels, ticket.heard)
@@ -109,7 +109,7 @@ class Processes:
         )
 
 
-def _said_after(record: ContainerRecord, length: int) -> list[tuple[str, bytes]]:
+def _output_after(record: ContainerRecord, length: int) -> list[tuple[str, bytes]]:
     with closing(LogFile(record.log_path, record.log_own)) as log:
         log.open()
-        return log.said_after(length)
+        return log.output_after(length)

@@ -64,7 +64,7 @@ def resolve(layers: Sequence[str], path: str) -> str | None:
     return resolved or "/"
 
 
-def copy_folder(layers: Sequence[str], path: str, target: str) -> None:
+def copy_directory(layers: Sequence[str], path: str, target: str) -> None:
     """Copies a directory from image layers into the empty `target`, with owners and modes but without devices.
 
     Does nothing if `path` does not exist.
@@ -73,7 +73,7 @@ def copy_folder(layers: Sequence[str], path: str, target: str) -> None:
     found = None if start is None else _locate(layers, start)
     if start is None or found is None or not os.path.isdir(found):
         return
-    _copy_facts(found, target)
+    _copy_metadata(found, target)
     waiting = [(start.rstrip("/"), target)]
     while waiting:
         directory, copy = waiting.pop()
@@ -93,10 +93,10 @@ def copy_folder(layers: Sequence[str], path: str, target: str) -> None:
                 shutil.copyfile(source, destination)
             else:
                 continue
-            _copy_facts(source, destination)
+            _copy_metadata(source, destination)
 
 
-def _copy_facts(source: str, copy: str) -> None:
+def _copy_metadata(source: str, copy: str) -> None:
     info = os.lstat(source)
     os.chown(copy, info.st_uid, info.st_gid, follow_symlinks=False)
     shutil.copystat(source, copy, follow_symlinks=False)

@@ -11,23 +11,23 @@ from typing import Any
 
 from component_base.rpc import Code, RpcError, ignore_missing
 from cri_shim import linux_syscalls
-from cri_shim.assembly import RESTART_SECONDS, answer_of
-from cri_shim.backend import NewContainer
+from cri_shim.backend import ContainerCreateRequest
 from cri_shim.cgroups import CgroupReader
 from cri_shim.containers.inputs import container_inputs
 from cri_shim.containers.users import resolve_user
-from cri_shim.core import Core
+from cri_shim.core import ShimContext
 from cri_shim.docker import translation
-from cri_shim.docker.commands import KILLED
 from cri_shim.docker.docker_records import DockerRecords
 from cri_shim.docker.engine_api import Docker
+from cri_shim.docker.exec_attach import KILLED
 from cri_shim.docker.images import DockerImages
-from cri_shim.docker.memory_watch import MemoryWatch
+from cri_shim.docker.oom_watch import OomWatch
 from cri_shim.docker.output import DockerOutput, nanoseconds
 from cri_shim.images.built_in import pause_image
 from cri_shim.images.image_catalog import ImageInfo
 from cri_shim.oci.oci_spec import container_spec, sandbox_spec
 from cri_shim.records import ContainerRecord, SandboxRecord
+from cri_shim.runtime_backend import RESTART_SECONDS, retry_while_unavailable
 from cri_shim.settings import DEFAULT_PAUSE_IMAGE
 from skiff_pb.cri import runtime_pb2 as cri
 
@@ -35,12 +35,12 @@ logger = logging.getLogger(__name__)
 
 MAX_LINKS = 8
 #: Images whose accounts are cached.
-MOST_ACCOUNTS = 100
+MAX_CACHED_IMAGES = 100
 MEMORY = Path("/sys/fs/cgroup/memory")
 
 
 class DockerSandboxes:
-    def __init__(self, core: Core, docker: Docker, records: DockerRecords, images: DockerImages) -> None:
+    def __init__(self, core: ShimContext, docker: Docker, records: DockerRecords, images: DockerImages) -> None:
         self._core, self._docker = core, docker
         self._records, self._images = records, images
 
@@ -83,16 +83,22 @@ class DockerSandboxes:
 
 class DockerContainers:
     def __init__(
-        self, core: Core, docker: Docker, records: DockerRecords, cgroups: CgroupReader, *, all_capabilities: bool
+        self,
+        core: ShimContext,
+        docker: Docker,
+        records: DockerRecords,
+        cgroups: CgroupReader,
+        *,
+        all_capabilities: bool,
     ) -> None:
         """`all_capabilities`: see `translation.create_body`."""
         self._core, self._docker, self._records, self._cgroups = core, docker, records, cgroups
         self._all_capabilities = all_capabilities
         #: /etc/passwd and /etc/group by image, the last used at the end.
         self._accounts: dict[str, tuple[str | None, str | None]] = {}
-        self._watches: dict[str, MemoryWatch] = {}
+        self._watches: dict[str, OomWatch] = {}
 
-    async def create(self, record: ContainerRecord, wanted: NewContainer) -> None:
+    async def create(self, record: ContainerRecord, wanted: ContainerCreateRequest) -> None:
         config, sandbox, image = wanted.config, wanted.sandbox, wanted.image
         if any(mount.image.image for mount in config.mounts):
             raise RpcError(Code.UNIMPLEMENTED, "Docker cannot mount images as volumes")
@@ -132,7 +138,7 @@ class DockerContainers:
             finally:
                 await asyncio.shield(self._records.delete(probe))
         self._accounts[image.id] = found
-        if len(self._accounts) > MOST_ACCOUNTS:
+        if len(self._accounts) > MAX_CACHED_IMAGES:
             del self._accounts[next(iter(self._accounts))]
         return found
 
@@ -163,7 +169,7 @@ class DockerContainers:
             record.pid = (await self._docker.call("GET", f"{path}/json"))["State"]["Pid"]
 
         try:
-            await answer_of(run, self._core.clock, RESTART_SECONDS)
+            await retry_while_unavailable(run, self._core.clock, RESTART_SECONDS)
         except RpcError:
             output.close()
             raise
@@ -181,11 +187,11 @@ class DockerContainers:
             return
         cgroup = self._cgroups.path(sandbox.pod_config().linux.cgroup_parent, record.id)
         try:
-            self._watches[record.id] = await asyncio.to_thread(MemoryWatch, MEMORY / cgroup.lstrip("/"))
+            self._watches[record.id] = await asyncio.to_thread(OomWatch, MEMORY / cgroup.lstrip("/"))
         except OSError as error:
             logger.warning("whether container %s ends for lack of memory is up to Docker: %s", record.id, error)
 
-    async def killed_for_memory(self, container_id: str, exit_code: int) -> bool:
+    async def was_oom_killed(self, container_id: str, exit_code: int) -> bool:
         """Returns whether an exited container was OOM-killed; False if unknown."""
         watch = self._watches.pop(container_id, None)
         if watch is None:
@@ -208,7 +214,7 @@ class DockerContainers:
 
     async def delete(self, record: ContainerRecord) -> None:
         await self._records.delete(record.id)
-        await self.killed_for_memory(record.id, 0)
+        await self.was_oom_killed(record.id, 0)
 
     async def update_resources(self, record: ContainerRecord, resources: Mapping[str, Any]) -> None:
         await self._docker.call("POST", f"/containers/{record.id}/update", body=translation.resources(resources))

@@ -17,7 +17,7 @@ from component_base.rpc import Code, RpcError
 CODES = {400: Code.INVALID_ARGUMENT, 404: Code.NOT_FOUND, 409: Code.FAILED_PRECONDITION}
 READ_SIZE = 256 << 10
 #: Creating and starting take long on a busy disk; nothing that is requested here takes longer.
-PATIENCE_SECONDS = 240.0
+TIMEOUT_SECONDS = 240.0
 Method = Literal["GET", "POST", "DELETE"]
 Parameters = Mapping[str, str | int] | None
 Headers = Mapping[str, str] | None
@@ -41,7 +41,7 @@ class Docker:
         self, method: Method, path: str, parameters: Parameters = None, content: bytes = b"", headers: Headers = None
     ) -> bytes:
         try:
-            async with asyncio.timeout(PATIENCE_SECONDS):
+            async with asyncio.timeout(TIMEOUT_SECONDS):
                 pieces = [piece async for piece in self.stream(method, path, parameters, content, headers)]
         except TimeoutError:
             raise RpcError(Code.DEADLINE_EXCEEDED, f"no answer to {method} {path}") from None
@@ -85,7 +85,7 @@ class Docker:
             head = await reader.readuntil(b"\r\n\r\n")
             status = int(head.split(b" ", 2)[1])
             if status >= 400:
-                raise refusal(status, await reader.read(READ_SIZE))
+                raise response_error(status, await reader.read(READ_SIZE))
         except BaseException as error:  # whatever happens, the connection is closed
             if writer is not None:
                 writer.close()
@@ -99,7 +99,7 @@ class Docker:
         return RpcError(Code.UNAVAILABLE, f"Docker does not answer on {self._socket}: {reason}")
 
 
-def refusal(status: int, body: bytes) -> RpcError:
+def response_error(status: int, body: bytes) -> RpcError:
     try:
         message = str(json.loads(body)["message"])
     except (ValueError, KeyError, TypeError):

@@ -8,11 +8,11 @@ from typing import Any
 
 from component_base import tasks
 from component_base.rpc import RpcError, ignore_missing
-from cri_shim.core import UNKNOWN_EXIT, Core, Running
-from cri_shim.docker.commands import KILLED
+from cri_shim.core import UNKNOWN_EXIT, ShimContext, TransientState
 from cri_shim.docker.containers import DockerContainers
 from cri_shim.docker.docker_records import DockerRecords
 from cri_shim.docker.engine_api import Docker
+from cri_shim.docker.exec_attach import KILLED
 from cri_shim.docker.output import DockerOutput, nanoseconds
 from cri_shim.records import ContainerRecord
 
@@ -25,7 +25,7 @@ LATE_SECONDS = 0.3
 
 
 class DockerEvents:
-    def __init__(self, core: Core, docker: Docker, records: DockerRecords, containers: DockerContainers) -> None:
+    def __init__(self, core: ShimContext, docker: Docker, records: DockerRecords, containers: DockerContainers) -> None:
         self._core, self._docker = core, docker
         self._records, self._containers = records, containers
         self.connected = asyncio.Event()
@@ -104,7 +104,7 @@ class DockerEvents:
         else:
             await self._container_ended(record.id)
 
-    async def _follow_output(self, record: ContainerRecord, running: Running) -> None:
+    async def _follow_output(self, record: ContainerRecord, running: TransientState) -> None:
         """One container's log must not keep the others from being followed, so errors are only logged."""
         if running.io is not None:
             running.io.close()
@@ -129,6 +129,6 @@ class DockerEvents:
             if state is None:
                 await self._core.container_ended(record, UNKNOWN_EXIT, self._core.now_ns(), "Unknown")
             elif not state["Running"]:
-                killed = await self._containers.killed_for_memory(container_id, state["ExitCode"])
+                killed = await self._containers.was_oom_killed(container_id, state["ExitCode"])
                 record.oom_killed = record.oom_killed or killed or state["OOMKilled"]
                 await self._core.container_ended(record, state["ExitCode"], nanoseconds(state["FinishedAt"]))

@@ -27,7 +27,7 @@ STAMP_SIZE = len("2006-01-02T15:04:05.000000000Z ")
 MAX_PART = 16 << 10
 
 
-class Frames:
+class StreamDemuxer:
     """Cuts bytes that arrive in any pieces into (stream, bytes). Output without a terminal has frames of a stream's
     number, a length, and bytes: https://docs.docker.com/reference/api/engine/version/v1.41/#tag/Container
     """
@@ -49,7 +49,7 @@ class Frames:
         return found
 
 
-class TerminalParts:
+class TtyLogSplitter:
     """Cuts the log of a terminal, which has no frames, at its line breaks and where Docker cuts long lines."""
 
     def __init__(self) -> None:
@@ -115,7 +115,7 @@ class DockerOutput:
         return nanoseconds(line.partition(b" ")[0].decode("ascii", "replace")) if line else changed
 
     async def _copy(self, since: int, follow: bool = True) -> None:
-        cutter = TerminalParts() if self._tty else Frames()
+        cutter = TtyLogSplitter() if self._tty else StreamDemuxer()
         parameters: dict[str, str | int] = {
             "follow": int(follow),
             "stdout": 1,
@@ -129,7 +129,7 @@ class DockerOutput:
                 self._append(cutter.feed(data), since)
         except RpcError as error:
             logger.warning("the output of container %s broke off: %s", self._id, error.message)
-        if isinstance(cutter, TerminalParts) and not follow and len(cutter.held) > STAMP_SIZE:
+        if isinstance(cutter, TtyLogSplitter) and not follow and len(cutter.held) > STAMP_SIZE:
             self._append([("stdout", cutter.held)], since)  # no line break follows the final output
 
     def _append(self, found: list[tuple[str, bytes]], since: int) -> None:

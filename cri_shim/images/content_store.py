@@ -24,7 +24,7 @@ from component_base.clock import Clock
 from component_base.durability import sync_filesystem
 from component_base.rng import Rng
 from component_base.rpc import Code, RpcError, ignore_missing
-from component_base.tasks import to_thread_to_the_end
+from component_base.tasks import to_thread_shielded
 from cri_shim.containerd_client import LEASES, Containerd, service
 from cri_shim.images.image_build import blob_path, digest_of
 from cri_shim.images.image_documents import ImageConfig, ImageManifest, parse
@@ -254,7 +254,7 @@ class ContentStore:
         if layer is None:
             return
         with _disk_errors():
-            repaired = await to_thread_to_the_end(repair_layer, layer, fresh)
+            repaired = await to_thread_shielded(repair_layer, layer, fresh)
         if repaired:
             await _sync(layer)
             logger.warning("repaired %d damaged files of layer %s", repaired, name)

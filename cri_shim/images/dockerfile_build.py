@@ -21,12 +21,12 @@ from urllib.parse import urlsplit
 
 from apimachinery import Obj
 from component_base.durability import synced_cache
-from component_base.shared_trees import disk_usage
+from component_base.safe_paths import disk_usage
 from cri_shim.images.image_refs import DEFAULT_DOMAIN, parse_reference
 from cri_shim.images.image_store import Images
 
 #: On a disk that is fuller than this, the build cache is discarded; the kubelet deletes images from 85 % on.
-MOST_USED = 0.8
+MAX_DISK_USAGE = 0.8
 #: The build cache is also discarded when it exceeds either of these: bytes, and a fraction of its filesystem.
 MAX_CACHE_BYTES = 10 * 2**30
 MAX_CACHE_FRACTION = 0.1
@@ -116,7 +116,7 @@ class Builder:
     def _enforce_cache_limit(self) -> None:
         disk = shutil.disk_usage(self.folder)
         limit = min(MAX_CACHE_BYTES, MAX_CACHE_FRACTION * disk.total)
-        if disk.used > MOST_USED * disk.total or disk_usage(self.folder)[0] > limit:
+        if disk.used > MAX_DISK_USAGE * disk.total or disk_usage(self.folder)[0] > limit:
             with contextlib.suppress(BuildError):  # the last of several concurrent builds does it
                 self.prune()
 

@@ -48,7 +48,7 @@ class TarFiles:
         return cast(BinaryIO, self._archive.extractfile(member))
 
 
-class FolderFiles:
+class DirectoryFiles:
     """Reads an OCI layout directory. Never reads outside it, even if names or symlinks lead there."""
 
     def __init__(self, folder: Path) -> None:
@@ -64,14 +64,14 @@ class FolderFiles:
         return path.open("rb")
 
 
-ImageFiles = TarFiles | FolderFiles
+ImageFiles = TarFiles | DirectoryFiles
 
 
 @contextmanager
-def opened(path: str) -> Iterator[ImageFiles]:
+def open_archive(path: str) -> Iterator[ImageFiles]:
     """Opens an image tar file or OCI layout directory. Raises ArchiveError."""
     if Path(path).is_dir():
-        yield FolderFiles(Path(path))
+        yield DirectoryFiles(Path(path))
         return
     try:
         archive = tarfile.open(path, "r:*")  # noqa: SIM115 - closed with the block below
@@ -103,7 +103,7 @@ def _missing(name: str) -> ArchiveError:
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
+class ArchiveImage:
     """An image of an archive: its names, and its entry in manifest.json or index.json."""
 
     names: tuple[str, ...]
@@ -126,7 +126,7 @@ class ImageLoader:
         """Loads all images, or none; returns their names. Raises ArchiveError, or ValueError for an invalid `name`."""
         if name:
             parse_reference(name)
-        with opened(path) as files:
+        with open_archive(path) as files:
             async with self._content.lease() as lease:
                 try:
                     return await self._load(files, path, name, lease)
@@ -141,7 +141,7 @@ class ImageLoader:
             images, store = [], self._store_docker
             for entry in entries:
                 tags = entry.get("RepoTags") or ([""] if name else [])  # an image saved by its id has no name
-                images.append(Found(tuple(dict.fromkeys(full_name(tag, name, path) for tag in tags)), entry))
+                images.append(ArchiveImage(tuple(dict.fromkeys(full_name(tag, name, path) for tag in tags)), entry))
         elif files.has("index.json"):
             images, store = _layout_images(files, path, name, self._architecture), self._store_layout
         else:
@@ -202,7 +202,7 @@ class ImageLoader:
         return {"mediaType": LAYER_TYPE + suffix, "digest": digest, "size": size}
 
 
-def _layout_images(files: ImageFiles, path: str, wanted: str, architecture: str) -> list[Found]:
+def _layout_images(files: ImageFiles, path: str, wanted: str, architecture: str) -> list[ArchiveImage]:
     entries = json.loads(read(files, "index.json")).get("manifests", [])
     by_name: dict[str, list[Mapping[str, Any]]] = {}
     for entry in entries:
@@ -217,5 +217,5 @@ def _layout_images(files: ImageFiles, path: str, wanted: str, architecture: str)
         if len(same) > 1 and all(entry.get("platform") for entry in same):
             same = [choose_platform({"manifests": same}, architecture)]  # a single image for several architectures
         has_name = written or wanted or len(entries) == 1
-        found += [Found((full_name(written, wanted, path),) if has_name else (), entry) for entry in same]
+        found += [ArchiveImage((full_name(written, wanted, path),) if has_name else (), entry) for entry in same]
     return found

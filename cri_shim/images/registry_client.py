@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 
 import httpx
 
-from component_base.proxied_http import ProxiesOfEnvironment
+from component_base.proxied_http import EnvironmentProxyTransport
 from component_base.size_limits import STREAMED, TooLarge, limited_client
 from cri_shim.images.image_build import digest_of
 from cri_shim.images.image_documents import MAX_DOCUMENT_BYTES, parse
@@ -41,7 +41,7 @@ class RegistryClient:
             MAX_DOCUMENT_BYTES,
             timeout=httpx.Timeout(30.0, read=120.0),
             follow_redirects=True,
-            transport=ProxiesOfEnvironment(),
+            transport=EnvironmentProxyTransport(),
         )
 
     async def close(self) -> None:

@@ -15,7 +15,7 @@ from tempfile import TemporaryFile
 from typing import IO
 
 from component_base.rpc import Code, RpcError
-from component_base.tasks import to_thread_to_the_end
+from component_base.tasks import to_thread_shielded
 from skiff_pb.containerd import containerd_pb2 as pb
 
 
@@ -81,7 +81,7 @@ async def replace_blob(blob: Path, chunks: AsyncIterator[bytes], size: int) -> N
                 break
         if hasher.hexdigest() != blob.name:
             raise RpcError(Code.FAILED_PRECONDITION, f"unexpected digest {hasher.hexdigest()}, expected {blob.name}")
-        await to_thread_to_the_end(_overwrite, blob, received)
+        await to_thread_shielded(_overwrite, blob, received)
 
 
 def _overwrite(blob: Path, content: IO[bytes]) -> None:

@@ -28,9 +28,9 @@ class SharedImages:
         """Copies an image from another node that loaded it after time `than`. Returns whether it did."""
         if not self._flags["kubeconfig"]:
             return False
-        from cri_shim.images import other_nodes  # it takes 9 MB, and few nodes need it
+        from cri_shim.images import peer_images  # it takes 9 MB, and few nodes need it
 
-        return await other_nodes.copy_newer(self._flags, self._puller, image, than)
+        return await peer_images.copy_newer(self._flags, self._puller, image, than)
 
     async def read(self, request: shared.ReadRequest, _: CallContext) -> AsyncIterator[shared.ReadResponse]:
         image = await self._images.find(request.image)

@@ -127,7 +127,7 @@ def apparmor(context: cri.LinuxContainerSecurityContext, traits: HostTraits) -> 
     return "" if context.privileged else traits.apparmor_default
 
 
-def own_users(options: cri.NamespaceOption, traits: HostTraits) -> dict[str, Any]:
+def user_namespace_mappings(options: cri.NamespaceOption, traits: HostTraits) -> dict[str, Any]:
     """Returns the ID mappings for an OCI spec's `linux`; empty without a user namespace. Raises ValueError if
     unsupported.
     """

@@ -5,7 +5,15 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from cri_shim.oci.oci_resources import HostTraits, cgroups_path, linux_resources, oom_score_adj
-from cri_shim.oci.oci_security import MASKED_PATHS, READONLY_PATHS, apparmor, capabilities, mappings, own_users, seccomp
+from cri_shim.oci.oci_security import (
+    MASKED_PATHS,
+    READONLY_PATHS,
+    apparmor,
+    capabilities,
+    mappings,
+    seccomp,
+    user_namespace_mappings,
+)
 from cri_shim.records import SandboxRecord
 from skiff_pb.cri import runtime_pb2 as cri
 
@@ -73,7 +81,7 @@ def sandbox_spec(
     options = context.namespace_options
     caps = capabilities(cri.LinuxContainerSecurityContext(), traits)
     namespaces: list[dict[str, Any]] = [{"type": "mount"}]
-    if users := own_users(options, traits):
+    if users := user_namespace_mappings(options, traits):
         namespaces.append({"type": "user", "path": userns})
     if options.pid != NODE:
         namespaces.append({"type": "pid"})
@@ -153,7 +161,7 @@ def container_spec(inputs: ContainerInputs, traits: HostTraits, read_profile: Ca
         "devices": [{**device, "path": path} for path, device in devices.items()],
         # The widest that one of its mounts has.
         "rootfsPropagation": PROPAGATION[max((m.propagation for m in config.mounts), default=cri.PROPAGATION_PRIVATE)],
-        **own_users(context.namespace_options, traits),
+        **user_namespace_mappings(context.namespace_options, traits),
     }
     if not context.privileged:
         linux["maskedPaths"] = list(context.masked_paths)
@@ -222,7 +230,7 @@ def _container_namespaces(inputs: ContainerInputs, traits: HostTraits) -> list[d
         raise ValueError("the container wants to share processes with its pod, whose sandbox was made without that")
     own = {kind: inputs.sandbox.namespace(kind) for kind in ("pid", "ipc", "net", "uts", "user")}
     namespaces: list[dict[str, Any]] = [{"type": "mount"}]
-    if own_users(options, traits):
+    if user_namespace_mappings(options, traits):
         namespaces.append({"type": "user", "path": own["user"]})
     if options.pid == CONTAINER:
         namespaces.append({"type": "pid"})

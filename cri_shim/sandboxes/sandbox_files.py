@@ -4,7 +4,7 @@ import os
 from pathlib import Path
 
 from component_base.mounting import MS_NODEV, MS_NOEXEC, MS_NOSUID, mount, unmount
-from component_base.shared_trees import remove_tree
+from component_base.safe_paths import remove_tree
 from cri_shim.oci.oci_spec import BindMount
 from cri_shim.settings import ShimSettings
 from skiff_pb.cri import runtime_pb2 as cri

@@ -16,7 +16,7 @@ from component_base.rpc import Code, RpcError
 from cri_shim import linux_syscalls
 from cri_shim.backend import SandboxBackend
 from cri_shim.cni import Attachment, CniError, addresses, load_network_list, parse_network_list
-from cri_shim.core import Core
+from cri_shim.core import ShimContext
 from cri_shim.records import SandboxRecord
 from cri_shim.sandboxes import sandbox_files
 from skiff_pb.cri import runtime_pb2 as cri
@@ -73,7 +73,7 @@ def bandwidth(annotations: Mapping[str, str]) -> dict[str, int]:
 
 
 class Sandboxes:
-    def __init__(self, core: Core, backend: SandboxBackend) -> None:
+    def __init__(self, core: ShimContext, backend: SandboxBackend) -> None:
         self._core, self._backend = core, backend
         self._reserved: set[str] = set()
 

@@ -113,7 +113,7 @@ class ContainerIO:
         if self._greets:
             self._greets = False
             unfinished = ((one.name, one.framer.pending) for one in self._readers.values())
-            by_stream = groupby([*self._log.said_after(max(heard, 0)), *unfinished], key=itemgetter(0))
+            by_stream = groupby([*self._log.output_after(max(heard, 0)), *unfinished], key=itemgetter(0))
             earlier = [(name, b"".join(text for _, text in pieces)) for name, pieces in by_stream]
             for item in [one for one in earlier if one[1]][-EARLY_PIECES:]:
                 subscriber.put(item)

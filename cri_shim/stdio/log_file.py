@@ -8,7 +8,7 @@ import time
 from collections.abc import Iterator
 from contextlib import suppress
 
-from component_base.shared_trees import open_own
+from component_base.safe_paths import open_no_symlinks
 from cri_shim.stdio.fifos import READ_SIZE
 
 logger = logging.getLogger(__name__)
@@ -89,7 +89,7 @@ class LogFile:
             return
         previous = self._file
         flags = os.O_RDWR | os.O_CREAT | os.O_APPEND
-        self._file = open_own(self.path, self._own, flags, 0o640, make=0o755)
+        self._file = open_no_symlinks(self.path, self._own, flags, 0o640, make=0o755)
         if previous >= 0:
             os.close(previous)
 
@@ -123,7 +123,7 @@ class LogFile:
         os.ftruncate(self._file, length + len(whole))
         return whole
 
-    def said_after(self, length: int, most: int = 64 << 10) -> list[tuple[str, bytes]]:
+    def output_after(self, length: int, most: int = 64 << 10) -> list[tuple[str, bytes]]:
         """Returns the (stream, output) entries after offset `length`, limited to the last `most` bytes of the log."""
         if self._file < 0:
             return []

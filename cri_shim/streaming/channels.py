@@ -41,7 +41,7 @@ async def discard(data: bytes) -> None:
 
 
 @dataclass(frozen=True, slots=True)
-class WantedChannels:
+class RequestedStreams:
     """The channels that the request asked for."""
 
     stdin: bool
@@ -72,7 +72,7 @@ class CommandChannels:
         async with self._sending:
             await ((self.stdout if stream == "stdout" else self.stderr) or discard)(data)
 
-    async def wait_said(self, copying: Collection[asyncio.Task[None]], seconds: float) -> None:
+    async def wait_output_sent(self, copying: Collection[asyncio.Task[None]], seconds: float) -> None:
         """Waits for the tasks that copy an exited process's remaining output.
 
         A background process may keep the pipe open, so they get only `seconds`, excluding time spent on a slow client.
@@ -130,7 +130,7 @@ def put_resize(queue: asyncio.Queue[tuple[int, int]], message: Any) -> None:
         put_newest(queue, (width, height))
 
 
-async def spdy_channels(session: SpdySession, wanted: WantedChannels, version: str) -> CommandChannels:
+async def spdy_channels(session: SpdySession, wanted: RequestedStreams, version: str) -> CommandChannels:
     """Waits until the client has opened all streams that the request announced."""
     stderr, resize = wanted.stderr and not wanted.tty, wanted.tty and version in SPDY_VERSIONS[:2]
     requested = {"error": True, "stdin": wanted.stdin, "stdout": wanted.stdout, "stderr": stderr, "resize": resize}
@@ -186,7 +186,7 @@ async def _read_resizes(stream: SpdyStream, resizes: asyncio.Queue[tuple[int, in
             put_resize(resizes, value)
 
 
-async def websocket_channels(pipe: WebSocketPipe, wanted: WantedChannels, version: str) -> CommandChannels:
+async def websocket_channels(pipe: WebSocketPipe, wanted: RequestedStreams, version: str) -> CommandChannels:
     """Each message begins with its channel's number; a task distributes incoming ones."""
     stdin, spoken, is_v5 = Input(), asyncio.Event(), version.startswith("v5")
 

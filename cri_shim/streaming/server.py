@@ -28,7 +28,7 @@ from cri_shim.streaming.channels import (
     SPDY_VERSIONS,
     WEBSOCKET_VERSIONS,
     CommandChannels,
-    WantedChannels,
+    RequestedStreams,
     spdy_channels,
     status_bytes,
     websocket_channels,
@@ -48,12 +48,12 @@ MAX_HEAD = 64 << 10
 
 
 @dataclass(frozen=True, slots=True)
-class Ticket:
+class StreamRequest:
     """The request that a token allows. An attach has no command; a port-forward names a sandbox."""
 
     kind: str
     target: str
-    wanted: WantedChannels
+    wanted: RequestedStreams
     command: tuple[str, ...] = ()
     ports: tuple[int, ...] = ()
     expires: float = 0.0
@@ -62,10 +62,10 @@ class Ticket:
 
 
 class StreamingBackend(Protocol):
-    async def exec(self, ticket: Ticket, channels: CommandChannels) -> int:
+    async def exec(self, ticket: StreamRequest, channels: CommandChannels) -> int:
         """Runs the command until it ends; returns its exit code."""
 
-    async def attach(self, ticket: Ticket, channels: CommandChannels) -> int: ...
+    async def attach(self, ticket: StreamRequest, channels: CommandChannels) -> int: ...
 
     async def connect(self, sandbox_id: str, port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]: ...
 
@@ -73,7 +73,7 @@ class StreamingBackend(Protocol):
 class StreamingServer:
     def __init__(self, backend: StreamingBackend, clock: Clock) -> None:
         self._backend, self._clock = backend, clock
-        self._tickets: dict[str, Ticket] = {}
+        self._tickets: dict[str, StreamRequest] = {}
         self._server: Listener | None = None
         self._base = ""
 
@@ -87,7 +87,7 @@ class StreamingServer:
             self._server.close()
 
     def issue(
-        self, kind: str, target: str, wanted: WantedChannels, command: Sequence[str] = (), ports: Sequence[int] = ()
+        self, kind: str, target: str, wanted: RequestedStreams, command: Sequence[str] = (), ports: Sequence[int] = ()
     ) -> str:
         """Returns a single-use streaming URL for a request. Raises RpcError."""
         now = self._clock.monotonic()
@@ -96,7 +96,7 @@ class StreamingServer:
         if len(self._tickets) >= MAX_TOKENS:
             raise RpcError(Code.RESOURCE_EXHAUSTED, "too many streaming requests are waiting to be used")
         token = secrets.token_urlsafe(24)
-        self._tickets[token] = Ticket(kind, target, wanted, tuple(command), tuple(ports), now + TOKEN_LIFETIME)
+        self._tickets[token] = StreamRequest(kind, target, wanted, tuple(command), tuple(ports), now + TOKEN_LIFETIME)
         return f"{self._base}/{kind}/{token}"
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, guard: Guard) -> None:
@@ -108,24 +108,24 @@ class StreamingServer:
             if ticket is not None:
                 guard.authenticate()
             if ticket is None:
-                await _refuse(wire, 404, "the streaming token is unknown, used or expired")
+                await _send_error(wire, 404, "the streaming token is unknown, used or expired")
             elif upgrade == "websocket":
                 await self._websocket(head, ticket, wire)
             elif upgrade.startswith("spdy/3.1"):
                 await self._spdy(head, ticket, wire)
             else:
-                await _refuse(wire, 400, "the request does not ask to upgrade to SPDY/3.1 or websocket")
+                await _send_error(wire, 400, "the request does not ask to upgrade to SPDY/3.1 or websocket")
             if ticket is not None:
                 linger = CLIENT_LINGER_SECONDS
         except HeadError as error:
             with contextlib.suppress(ConnectionError):
-                await _refuse(wire, error.status, str(error))
+                await _send_error(wire, error.status, str(error))
         except (ConnectionError, EOFError, TimeoutError, WebSocketException) as error:
             logger.debug("a streaming connection ended: %s", error)
         finally:
             await ClientStream((reader, writer)).finish(linger)
 
-    def _take(self, path: str) -> Ticket | None:
+    def _take(self, path: str) -> StreamRequest | None:
         path, _, query = path.partition("?")
         parts = path.strip("/").split("/")
         if len(parts) != 2:
@@ -136,7 +136,7 @@ class StreamingServer:
         heard = query.removeprefix("heard=")
         return replace(ticket, heard=int(heard)) if heard != query and heard.isdecimal() else ticket
 
-    async def _websocket(self, head: StreamHead, ticket: Ticket, wire: ConnectionPipe) -> None:
+    async def _websocket(self, head: StreamHead, ticket: StreamRequest, wire: ConnectionPipe) -> None:
         pipe = WebSocketPipe(wire)
         forwarding = ticket.kind == "portforward"
         offered = port_forward.WEBSOCKET_VERSIONS if forwarding else WEBSOCKET_VERSIONS
@@ -153,14 +153,14 @@ class StreamingServer:
             await self._command(ticket, await websocket_channels(pipe, ticket.wanted, version), version)
         await pipe.close()
 
-    async def _spdy(self, head: StreamHead, ticket: Ticket, wire: ConnectionPipe) -> None:
+    async def _spdy(self, head: StreamHead, ticket: StreamRequest, wire: ConnectionPipe) -> None:
         known = ("portforward.k8s.io",) if ticket.kind == "portforward" else SPDY_VERSIONS
         offered = [
             name.strip() for name in head.headers.get("x-stream-protocol-version", "").split(",") if name.strip()
         ]
         version = next((name for name in known if name in offered), known[-1] if not offered else None)
         if version is None:
-            await _refuse(wire, 403, f"none of the stream protocols {', '.join(offered)} is known")
+            await _send_error(wire, 403, f"none of the stream protocols {', '.join(offered)} is known")
             return
         await wire.send(
             f"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: SPDY/3.1\r\n"
@@ -177,10 +177,10 @@ class StreamingServer:
             await self._command(ticket, channels, version)
             await session.close()
 
-    async def _forward(self, pipe: BytePipe, ticket: Ticket) -> None:
+    async def _forward(self, pipe: BytePipe, ticket: StreamRequest) -> None:
         await port_forward.serve_spdy(SpdySession(pipe), partial(self._backend.connect, ticket.target))
 
-    async def _command(self, ticket: Ticket, channels: CommandChannels, version: str) -> None:
+    async def _command(self, ticket: StreamRequest, channels: CommandChannels, version: str) -> None:
         """Runs the process while other tasks serve its channels, then sends the result to the client."""
         async with side_tasks() as start:
             for work in channels.tasks:
@@ -196,7 +196,7 @@ class StreamingServer:
                 await channels.finish(status_bytes(exit_code, failure, version))
 
 
-async def _refuse(wire: ConnectionPipe, code: int, sentence: str) -> None:
+async def _send_error(wire: ConnectionPipe, code: int, sentence: str) -> None:
     body = sentence.encode() + b"\n"
     await wire.send(
         f"HTTP/1.1 {code} {HTTPStatus(code).phrase}\r\nContent-Type: text/plain\r\nConnection: close\r\n"

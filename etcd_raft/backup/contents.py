@@ -38,7 +38,7 @@ def _revision_key(main: int, sub: int, is_deletion: bool = False) -> bytes:
     return _REVISION.pack(main, b"_", sub) + (b"t" if is_deletion else b"")
 
 
-class Image(Writer):
+class DatabaseImage(Writer):
     """The present state as a database file; history is kept until `close`."""
 
     def __init__(self, store: StoreMachine) -> None:

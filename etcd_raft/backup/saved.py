@@ -21,20 +21,20 @@ _DIGEST_BYTES = hashlib.sha256().digest_size
 _BLOCK = 512
 
 
-class SavedError(Exception):
+class SnapshotFileError(Exception):
     """The file cannot be used; the text says why."""
 
 
 def read(path: Path, applied_index: int, skip_hash_check: bool = False) -> StoreMachine:
-    """Reads the state from the file, after checking its checksum. Raises SavedError, OSError."""
+    """Reads the state from the file, after checking its checksum. Raises SnapshotFileError, OSError."""
     size = path.stat().st_size
     has_digest = size % _BLOCK == _DIGEST_BYTES
     if size <= _BLOCK or (size % _BLOCK and not has_digest):
-        raise SavedError(
+        raise SnapshotFileError(
             f"{path} is no saved snapshot or an incomplete one; fetch it again with `etcdctl snapshot save`"
         )
     if not has_digest and not skip_hash_check:
-        raise SavedError(
+        raise SnapshotFileError(
             f"{path} has no checksum, as a file that was copied out of a data directory; "
             "save one with `etcdctl snapshot save`, or use --skip-hash-check if you trust it"
         )
@@ -42,11 +42,11 @@ def read(path: Path, applied_index: int, skip_hash_check: bool = False) -> Store
         data = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)  # closed with the last reference to it
     end = size - _DIGEST_BYTES if has_digest else size
     if not skip_hash_check and hashlib.sha256(memoryview(data)[:end]).digest() != data[end:]:
-        raise SavedError(f"{path} is damaged: its checksum does not fit; use another copy")
+        raise SnapshotFileError(f"{path} is damaged: its checksum does not fit; use another copy")
     try:
         return load(Reader(memoryview(data)[:end]), applied_index)
     except (DatabaseError, DecodeError) as problem:
-        raise SavedError(
+        raise SnapshotFileError(
             f"{path} holds no database of etcd ({problem}); it is damaged, or was saved by a version of this store "
             "older than that format: save it again from a running member"
         ) from None
@@ -59,7 +59,7 @@ def main(arguments: list[str]) -> None:
     path = Path(arguments[0])
     try:
         space = read(path, 0).space
-    except (SavedError, OSError) as problem:
+    except (SnapshotFileError, OSError) as problem:
         flags.fail("etcd_raft status", str(problem))
     *_, crc = hash_steps(space, space.revision)
     size = path.stat().st_size

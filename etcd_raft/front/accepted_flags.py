@@ -42,7 +42,7 @@ FEATURES = frozenset({
     "TxnModeWriteWithSharedBuffer",
 })  # fmt: skip
 #: Switches for missing features, and what to do instead.
-_REFUSED_SWITCHES = {
+_UNSUPPORTED_BOOLEANS = {
     "auto-tls": "make certificates and name them with --cert-file and --key-file",
     "peer-auto-tls": "make certificates and name them with --peer-cert-file and --peer-key-file",
     "enable-v2": "the v2 API is not served; use the v3 API",
@@ -50,7 +50,7 @@ _REFUSED_SWITCHES = {
     "enable-distributed-tracing": "traces are not exported",
     "experimental-enable-distributed-tracing": "traces are not exported",
 }
-_REFUSED_TEXTS = {
+_UNSUPPORTED_STRINGS = {
     "config-file": "give flags, or variables such as ETCD_NAME",
     "discovery": "list the members in --initial-cluster",
     "discovery-token": "list the members in --initial-cluster",
@@ -73,9 +73,9 @@ def declare(flags: FlagSet) -> None:
         kind, *names = line.split()
         for name in names:
             declare_as[kind](name, help="accepted, without effect")
-    for name, instead in _REFUSED_SWITCHES.items():
+    for name, instead in _UNSUPPORTED_BOOLEANS.items():
         flags.boolean(name, False, f"not available: {instead}")
-    for name, instead in _REFUSED_TEXTS.items():
+    for name, instead in _UNSUPPORTED_STRINGS.items():
         flags.string(name, "", f"not available: {instead}")
     flags.duration("experimental-watch-progress-notify-interval", 0.0, "older name of --watch-progress-notify-interval")
     flags.boolean("debug", False, "older name of --log-level=debug")
@@ -94,6 +94,6 @@ def check(values: Values) -> None:
         raise FlagError("--proxy: the v2 proxy is not there; let clients have all members as endpoints")
     if values["max-learners"] > 1 or values["experimental-max-learners"] > 1:
         raise FlagError("--max-learners: a cluster has one learner at a time; promote it before you add the next")
-    for name, instead in {**_REFUSED_SWITCHES, **_REFUSED_TEXTS}.items():
+    for name, instead in {**_UNSUPPORTED_BOOLEANS, **_UNSUPPORTED_STRINGS}.items():
         if values[name]:
             raise FlagError(f"--{name}: this store has no such thing; {instead}")

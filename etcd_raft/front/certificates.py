@@ -16,7 +16,7 @@ log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class Admission:
+class CertificatePolicy:
     """Restricts client certificates by common name or by hostname, and by a revocation list.
 
     `revocations` is a CRL file in PEM or DER, which may be replaced at any time. While it cannot be read, all
@@ -82,7 +82,7 @@ def declare(flags: FlagSet) -> None:
     flags.string("peer-crl-file", "", "list of revoked certificates of peers")
 
 
-def admission(values: Values, prefix: str) -> Admission:
+def admission(values: Values, prefix: str) -> CertificatePolicy:
     """The checks for the client listeners, or for the peer listeners (`peer-`). Raises FlagError."""
     common_name = values["peer-cert-allowed-cn"] if prefix else ""
     hosts = values[f"{prefix or 'client-'}cert-allowed-hostname"]
@@ -90,7 +90,7 @@ def admission(values: Values, prefix: str) -> Admission:
         raise FlagError("--peer-cert-allowed-cn: excludes --peer-cert-allowed-hostname; give one of them")
     if (common_name or hosts) and not values[f"{prefix}client-cert-auth"]:
         raise FlagError(f"--{prefix or 'client-'}cert-allowed-…: needs --{prefix}client-cert-auth to see certificates")
-    return Admission(common_name, hosts, _revocations(values, f"{prefix or 'client-'}crl-file"))
+    return CertificatePolicy(common_name, hosts, _revocations(values, f"{prefix or 'client-'}crl-file"))
 
 
 def _revocations(values: Values, flag: str) -> Path | None:

@@ -8,9 +8,9 @@ import sys
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 
 from component_base.http2.plain import TEXT, PlainRequest, PlainResponse, not_found
-from component_base.tallies import Gauge
+from component_base.metric_types import Gauge
 from etcd_raft.front.server.maintenance import API_VERSION, STORAGE_VERSION
-from etcd_raft.ports import EtcdError, ReplicatedLog
+from etcd_raft.interfaces import EtcdError, ReplicatedLog
 
 HEALTH_SECONDS = 5.0
 HEALTHY = Gauge("etcd_server_health_success", "Answers of /health that all is well.")

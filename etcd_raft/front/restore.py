@@ -14,12 +14,12 @@ from typing import Final
 from component_base import flags
 from component_base.flags import FlagError, FlagSet, Values
 from etcd_raft.backup import saved
-from etcd_raft.backup.saved import SavedError
+from etcd_raft.backup.saved import SnapshotFileError
 from etcd_raft.front import settings
+from etcd_raft.interfaces import Member
 from etcd_raft.member import roster
-from etcd_raft.member.roster import Roster
+from etcd_raft.member.roster import MemberRoster
 from etcd_raft.member.storage import Storage
-from etcd_raft.ports import Member
 from etcd_raft.raft.membership import Configuration
 from etcd_raft.raft.messages import SnapshotMeta
 from etcd_raft.wal.filesystem import DiskFileSystem
@@ -29,12 +29,14 @@ PROGRAM: Final = "etcd_raft restore"
 
 
 def restore(path: Path, values: Values) -> str:
-    """Creates a data directory from a snapshot and returns a summary. Raises `SavedError`, FlagError or OSError."""
+    """Creates a data directory from a snapshot and returns a summary. Raises `SnapshotFileError`, FlagError
+    or OSError.
+    """
     if bool(values["bump-revision"]) != values["mark-compacted"]:
         raise FlagError("--bump-revision and --mark-compacted go together: give both or neither")
     data_dir = Path(values["data-dir"] or f"{values['name']}.etcd")
     if data_dir.exists() and (not data_dir.is_dir() or any(data_dir.iterdir())):
-        raise SavedError(f"--data-dir {data_dir} exists already and is not empty; name a new folder")
+        raise SnapshotFileError(f"--data-dir {data_dir} exists already and is not empty; name a new folder")
     token = values["initial-cluster-token"]
     members = [
         Member(roster.member_id(urls, token), name, urls, ()) for name, urls in settings.initial_cluster(values).items()
@@ -51,7 +53,7 @@ def restore(path: Path, values: Values) -> str:
     nameless = {member.id: Member(member.id, "", member.peer_urls, ()) for member in members}
     storage.create(identity, list(nameless.values()))
     meta = SnapshotMeta(len(members), 1, Configuration(voters=frozenset(ids)))
-    writer = storage.create_snapshot(meta, Roster(nameless).encode())
+    writer = storage.create_snapshot(meta, MemberRoster(nameless).encode())
     for chunk in machine.snapshot():
         writer.write(chunk)
     writer.finish()
@@ -87,5 +89,5 @@ def main(arguments: Sequence[str]) -> None:
     except FlagError as problem:
         sys.stderr.write(f"{PROGRAM}: {problem}\n")
         raise SystemExit(2) from None
-    except (SavedError, OSError) as problem:
+    except (SnapshotFileError, OSError) as problem:
         flags.fail(PROGRAM, str(problem))

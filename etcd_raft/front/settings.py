@@ -9,12 +9,13 @@ from pathlib import Path
 
 from component_base.durations import parse_duration
 from component_base.flags import Flag, FlagError, FlagSet, Values
-from component_base.handshakes import Handshakes, parse_suites
 from component_base.http2.pings import Keepalive
 from component_base.rpc import ClientTls, ServerTls
-from etcd_raft.front import accepted_flags, browsers, certificates
-from etcd_raft.front.certificates import Admission
-from etcd_raft.store.auth.signed import SigningError, SigningOptions, parse_token_flag
+from component_base.tls_options import TlsOptions, parse_suites
+from etcd_raft.front import accepted_flags, certificates
+from etcd_raft.front import cors as browsers
+from etcd_raft.front.certificates import CertificatePolicy
+from etcd_raft.store.auth.jwt_tokens import SigningError, SigningOptions, parse_token_flag
 from etcd_raft.transport.addresses import Address, parse_url
 
 PROGRAM = "etcd_raft"
@@ -44,8 +45,8 @@ class StoreSettings:
     peer_tls: ServerTls | None
     peer_client_tls: ClientTls | None
     client_keepalive: Keepalive
-    client_admission: Admission
-    peer_admission: Admission
+    client_admission: CertificatePolicy
+    peer_admission: CertificatePolicy
     heartbeat_seconds: float
     election_ticks: int
     catch_up_entries: int
@@ -57,7 +58,7 @@ class StoreSettings:
     corruption_check_seconds: float
     #: None: simple tokens, which expire --auth-token-ttl after their last use.
     signed_tokens: SigningOptions | None
-    browsers: browsers.Browsers
+    browsers: browsers.CorsPolicy
     verbosity: int
 
     @property
@@ -199,7 +200,7 @@ def _settings(values: Values) -> StoreSettings:
         or bool(values["feature-gates"].get("InitialCorruptCheck")),
         corruption_check_seconds=values["corrupt-check-time"] or values["experimental-corrupt-check-time"],
         signed_tokens=_signed_tokens(values),
-        browsers=browsers.Browsers(values["cors"], values["host-whitelist"]),
+        browsers=browsers.CorsPolicy(values["cors"], values["host-whitelist"]),
         verbosity=4 if values["log-level"] == "debug" or values["debug"] else 0,
     )
 
@@ -314,7 +315,7 @@ def _declare_handshakes(flags: FlagSet) -> None:
     flags.add(Flag("cipher-suites", (), about, "strings", parse_suites, repeated=True))
 
 
-def _handshakes(values: Values) -> Handshakes:
+def _handshakes(values: Values) -> TlsOptions:
     """For both kinds of listeners."""
     least, most = values["tls-min-version"], values["tls-max-version"]
     if most and most < least:
@@ -322,4 +323,4 @@ def _handshakes(values: Values) -> Handshakes:
     if values["cipher-suites"] and least == "TLS1.3":
         raise FlagError("--cipher-suites: cipher suites cannot be configured when only TLS1.3 is enabled")
     newest = _TLS_VERSIONS.get(most, ssl.TLSVersion.MAXIMUM_SUPPORTED)
-    return Handshakes(_TLS_VERSIONS[least], newest, values["cipher-suites"])
+    return TlsOptions(_TLS_VERSIONS[least], newest, values["cipher-suites"])

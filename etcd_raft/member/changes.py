@@ -7,9 +7,9 @@ members have started, and how much of the log a learner has.
 from collections.abc import Collection, Sequence
 
 from component_base.rpc import Code
+from etcd_raft.interfaces import EtcdError, Member, precondition, unavailable
 from etcd_raft.member import roster as words_of
 from etcd_raft.member.replica import Replica
-from etcd_raft.ports import EtcdError, Member, precondition, unavailable
 from etcd_raft.raft.quorum import quorum_size
 
 NOT_ENOUGH_STARTED = "re-configuration failed due to not enough started members"
@@ -19,7 +19,7 @@ NOT_IN_SYNC = "can only promote a learner member which is in sync with leader"
 READY_SHARE = 0.9
 
 
-def refusal_of(problem: Exception) -> EtcdError:
+def to_etcd_error(problem: Exception) -> EtcdError:
     """The client's error for a check that failed when the change was applied."""
     text = str(problem)
     if not text.startswith("etcdserver: "):

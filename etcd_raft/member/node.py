@@ -11,18 +11,26 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from component_base.clock import Clock
+from component_base.metric_types import Counter, DurationHistogram
 from component_base.rng import Rng
 from component_base.rpc import Code
-from component_base.tallies import Counter, Durations
+from etcd_raft.interfaces import (
+    AppliedProposal,
+    EtcdError,
+    LeadershipCallback,
+    Member,
+    Waiter,
+    precondition,
+    unavailable,
+)
 from etcd_raft.member import changes
-from etcd_raft.member.contact import Contact, Reach
-from etcd_raft.member.logdisk import DISK_BUCKETS, LogDisk, StoppedError
-from etcd_raft.member.proposals import Proposals, Sleeper
-from etcd_raft.member.reads import LeaderLease, ReadRounds
+from etcd_raft.member.failure_detector import FailureDetector, Reachability
+from etcd_raft.member.proposals import FutureWaiter, Proposals
+from etcd_raft.member.reads import LeaderLease, ReadIndexBatcher
 from etcd_raft.member.replica import Replica
-from etcd_raft.member.roster import MemberWords, encode_words, member_id
+from etcd_raft.member.roster import ConfChangeContext, encode_context, member_id
 from etcd_raft.member.snapshotting import SnapshotPolicy, Snapshotter
-from etcd_raft.ports import AppliedProposal, EtcdError, LeadershipCallback, Member, Waiter, precondition, unavailable
+from etcd_raft.member.wal_writer import DISK_BUCKETS, StoppedError, WalWriter
 from etcd_raft.raft.log import LostEntriesError
 from etcd_raft.raft.membership import Change, ChangeKind
 from etcd_raft.raft.messages import CHANGES, EntryKind, Message, MessageType, ReadState, Ready, Role
@@ -30,7 +38,7 @@ from etcd_raft.raft.messages import CHANGES, EntryKind, Message, MessageType, Re
 log = logging.getLogger(__name__)
 
 SLOW_APPLY_SECONDS = 0.1
-APPLIES = Durations(
+APPLIES = DurationHistogram(
     "etcd_disk_backend_commit_duration_seconds",
     "Time that applying a batch of entries took; it is in memory here.",
     buckets=DISK_BUCKETS,
@@ -40,7 +48,7 @@ LEADERS = Counter("etcd_server_leader_changes_seen_total", "Leaders seen by this
 FAILED_READS = Counter("etcd_server_read_indexes_failed_total", "Linearizable reads that were refused.")
 
 
-class Transport(Reach, Protocol):
+class Transport(Reachability, Protocol):
     """Sends messages even if the event loop stands still next, without a guarantee that they arrive.
 
     Failures are reported through `Node.peer_unreachable` and `snapshot_sent`.
@@ -87,21 +95,21 @@ class RaftNode:
         self._transport = transport
         self._clock = clock
         self._options = options
-        self._disk = LogDisk(replica, clock)
+        self._disk = WalWriter(replica, clock)
         self._has_unsent_answers = False
         self._wake = asyncio.Event()
         # After a restart, earlier entries are applied again: their numbers must differ from those of new requests.
         first_number = rng.getrandbits(31) << 32
         self._proposals = Proposals(replica, clock, options.request_seconds, first_number, self._wake)
         lease = LeaderLease(self._raw, options.tick_seconds)
-        self._reads = ReadRounds(replica.member_id, first_number, self._raw.read_index, lease)
+        self._reads = ReadIndexBatcher(replica.member_id, first_number, self._raw.read_index, lease)
         self._snapshotter = Snapshotter(replica, options.snapshots, self._disk, clock)
         self._tasks = asyncio.TaskGroup()
         self._callbacks: list[LeadershipCallback] = []
         self._announced: tuple[bool, int] = (False, 0)
         self._known_leader = 0
         self._leader_lost_at = -1.0
-        self._contact = Contact(self._raw, transport)
+        self._contact = FailureDetector(self._raw, transport)
         self._roster_version = -1
         self._failure = ""
         #: Why this member cannot continue, once that is known.
@@ -140,7 +148,7 @@ class RaftNode:
             # A member that is no longer alone may have promised something to others meanwhile: it counts one tick only.
             for _ in range(min(ticks, self._ticks_at_once())):
                 self._raw.tick()
-            self._look_for_the_others()
+            self._check_reachability()
             now = self._clock.monotonic()
             if self.is_leader and self._disk.is_busy and now - self._disk.asked_at > self._options.request_seconds / 2:
                 self._raw.transfer_leader(self._heir())  # heartbeats go on, so nobody else notices a disk that hangs
@@ -161,7 +169,7 @@ class RaftNode:
         is_alone = raft.role is Role.LEADER and not raft.progress.keys() - {self.member_id}
         return max(1, raft.config.election_ticks // 2) if is_alone else 1
 
-    def _look_for_the_others(self) -> None:
+    def _check_reachability(self) -> None:
         """Clients of a member that was cut off go on at another one as soon as this one rejects their requests."""
         contact = self._contact
         contact.tick()
@@ -202,7 +210,7 @@ class RaftNode:
             await self._persist_and_apply(ready)
         else:
             self._apply(ready)
-            await self._answers_leave()  # clients wait for the answers; news about the commit index can wait
+            await self._flush_responses()  # clients wait for the answers; news about the commit index can wait
             self._send(ready.messages)
         self._send(ready.messages_after_persist)
         self._replica.finish(ready)
@@ -215,7 +223,7 @@ class RaftNode:
     async def _persist_and_apply(self, ready: Ready) -> None:
         replica = self._replica
         if self._disk.is_waited_for and replica.raw.commits_alone(ready):
-            await self._answers_leave()
+            await self._flush_responses()
             if self._disk.is_waited_for and replica.raw.commits_alone(ready):  # still, after others have had their turn
                 self._commit_alone(ready)
                 return
@@ -262,13 +270,13 @@ class RaftNode:
     async def _persisted(self, ready: Ready) -> None:
         disk = self._disk
         if disk.is_waited_for:
-            await self._answers_leave()  # clients need not wait for the disk
+            await self._flush_responses()  # clients need not wait for the disk
         if disk.is_waited_for:
             disk.persist_now(ready)
         else:
             await disk.written(disk.begin(ready))
 
-    async def _answers_leave(self) -> None:
+    async def _flush_responses(self) -> None:
         """Lets the loop finish this iteration, at whose end responses and watch events are sent."""
         if self._has_unsent_answers:
             self._has_unsent_answers = False
@@ -340,7 +348,7 @@ class RaftNode:
         self._proposals.begin(data, waiter, is_patient)
 
     async def propose(self, data: bytes) -> object:
-        sleeper = Sleeper()
+        sleeper = FutureWaiter()
         self.begin(data, sleeper)
         return await sleeper.future
 
@@ -466,7 +474,7 @@ class RaftNode:
         if (mine.name, mine.client_urls) == (options.name, options.client_urls) or not options.name:
             return
         self._published_at = now
-        words = encode_words(MemberWords(0, 0, options.name, (), options.client_urls))
+        words = encode_context(ConfChangeContext(0, 0, options.name, (), options.client_urls))
         self._raw.propose_change(Change(ChangeKind.UPDATE, self.member_id, words), EntryKind.ATTRIBUTES)
 
     async def transfer_leader(self, to: int) -> None:

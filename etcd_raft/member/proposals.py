@@ -10,25 +10,25 @@ import itertools
 from collections.abc import Callable, Iterable
 
 from component_base.clock import Clock
+from component_base.metric_types import Counter
 from component_base.rpc import Code
-from component_base.tallies import Counter
+from etcd_raft.interfaces import AppliedProposal, EtcdError, Waiter
 from etcd_raft.member import changes
 from etcd_raft.member.replica import Replica
-from etcd_raft.member.roster import MemberWords, encode_words
-from etcd_raft.ports import AppliedProposal, EtcdError, Waiter
+from etcd_raft.member.roster import ConfChangeContext, encode_context
 from etcd_raft.raft.membership import Change, ChangeKind, MembershipError
 from etcd_raft.raft.messages import EntryKind, Role
 
 BATCH_BYTES = 8 << 20
 MAX_WAITING = 20_000
 #: So many patient requests wait no longer: each holds a seat in the apiserver, where thousands of nodes would queue.
-MAX_PATIENT = 8
+MAX_DEFERRED = 8
 #: How long forwarded requests may wait for a leader. Later their clients were told that they have failed.
 FORWARDED_SECONDS = 1.0
 FAILED = Counter("etcd_server_proposals_failed_total", "Proposals that were refused or timed out.")
 
 
-class Sleeper:
+class FutureWaiter:
     """A `Waiter` for a task that awaits the result."""
 
     __slots__ = ("future",)
@@ -103,20 +103,20 @@ class Proposals:
         self, change: ChangeKind, member: int, peer_urls: tuple[str, ...] = (), kind: EntryKind = EntryKind.MEMBERSHIP
     ) -> None:
         """Proposes a change of the membership, or of a member's URLs. Raises EtcdError."""
-        sleeper = Sleeper()
+        sleeper = FutureWaiter()
         request = self._admit(sleeper)
-        words = MemberWords(self._replica.member_id, request, "", peer_urls, ())
-        self._changes.append((request, Change(change, member, encode_words(words)), kind))
+        words = ConfChangeContext(self._replica.member_id, request, "", peer_urls, ())
+        self._changes.append((request, Change(change, member, encode_context(words)), kind))
         result = await sleeper.future
         if isinstance(result, MembershipError):
-            raise changes.refusal_of(result)
+            raise changes.to_etcd_error(result)
 
     def _admit(self, waiter: Waiter, is_patient: bool = False) -> int:
         if len(self._waiting) >= MAX_WAITING:
             raise EtcdError(Code.RESOURCE_EXHAUSTED, "etcdserver: too many requests")
         self._request += 1
         self._waiting[self._request] = (self._clock.monotonic(), waiter)
-        if not is_patient or len(self._waiting) >= MAX_PATIENT:
+        if not is_patient or len(self._waiting) >= MAX_DEFERRED:
             self._wake.set()
         return self._request
 

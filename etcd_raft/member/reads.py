@@ -13,7 +13,7 @@ import heapq
 import struct
 from collections.abc import Callable
 
-from etcd_raft.ports import EtcdError
+from etcd_raft.interfaces import EtcdError
 from etcd_raft.raft.core import Raft
 from etcd_raft.raft.messages import Role
 
@@ -60,7 +60,7 @@ class LeaderLease:
         return raft.config.lease_reads and is_same_lead and now < self._until
 
 
-class ReadRounds:
+class ReadIndexBatcher:
     """Batches linearizable reads into ReadIndex rounds. `ask` starts a round and returns whether there is a leader."""
 
     def __init__(self, member_id: int, first_number: int, ask: Callable[[bytes], bool], lease: LeaderLease) -> None:

@@ -13,10 +13,10 @@ Requests travel as `batches` says; member id and request number tell the propose
 
 from collections.abc import Callable, Sequence
 
+from etcd_raft.interfaces import AppliedEntry, AppliedProposal, StateMachine
 from etcd_raft.member.batches import batch_of, entries_of
-from etcd_raft.member.roster import Roster, decode_words
-from etcd_raft.member.storage import Restart, Storage
-from etcd_raft.ports import AppliedEntry, AppliedProposal, StateMachine
+from etcd_raft.member.roster import MemberRoster, decode_context
+from etcd_raft.member.storage import RecoveredState, Storage
 from etcd_raft.raft.core import RaftConfig, RandomSource
 from etcd_raft.raft.membership import MembershipError, decode_change
 from etcd_raft.raft.messages import CHANGES, EntryKind, LogEntry, Ready, Role, SnapshotMeta
@@ -29,16 +29,21 @@ class Replica:
     """Joins a member's Raft core, storage and state machine, without an event loop."""
 
     def __init__(
-        self, config: RaftConfig, rng: RandomSource, storage: Storage, restart: Restart, state_machine: StateMachine
+        self,
+        config: RaftConfig,
+        rng: RandomSource,
+        storage: Storage,
+        restart: RecoveredState,
+        state_machine: StateMachine,
     ) -> None:
         self.storage = storage
         self.state_machine = state_machine
         self.cluster_id = restart.identity.cluster_id
         self.member_id = restart.identity.member_id
-        self.roster = Roster()
+        self.roster = MemberRoster()
         self.roster_version = 0
         if restart.snapshot is not None:
-            self.roster = Roster.decode(restart.snapshot.header.membership)
+            self.roster = MemberRoster.decode(restart.snapshot.header.membership)
             state_machine.become(state_machine.load(storage.chunks(restart.snapshot)))
         self.raw = RawNode(config, rng, restart.meta, restart.hard_state, restart.entries)
         self.applied_index = restart.meta.index
@@ -127,7 +132,7 @@ class Replica:
 
     def _apply_change(self, data: bytes, kind: EntryKind, answers: list[AppliedProposal]) -> None:
         change = decode_change(data)
-        words = decode_words(change.context)
+        words = decode_context(change.context)
         result: object = None
         try:
             self.roster.check(change)
@@ -152,7 +157,7 @@ class Replica:
         file, loaded = self._prepared
         self._prepared = None
         self.replaced = [self.state_machine.become(loaded)]
-        self.roster = Roster.decode(file.header.membership)
+        self.roster = MemberRoster.decode(file.header.membership)
         self.roster_version += 1
         self.applied_index, self.applied_term = meta.index, meta.term
         self.snapshot_index, self.snapshot_bytes = meta.index, file.size

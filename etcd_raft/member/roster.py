@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
-from etcd_raft.ports import MEMBER_NOT_FOUND, Member
+from etcd_raft.interfaces import MEMBER_NOT_FOUND, Member
 from etcd_raft.raft.membership import Change, ChangeKind, MembershipError
 
 ID_REMOVED = NOT_FOUND = MEMBER_NOT_FOUND
@@ -20,7 +20,7 @@ TOO_MANY_LEARNERS = "etcdserver: too many learner members in cluster"
 MAX_LEARNERS = 1
 
 
-class MemberWords(msgspec.Struct, frozen=True, array_like=True):
+class ConfChangeContext(msgspec.Struct, frozen=True, array_like=True):
     """The context of a membership change: who requested it, and the member's name and addresses."""
 
     proposer: int
@@ -35,8 +35,8 @@ class _Saved(msgspec.Struct, frozen=True, array_like=True):
     removed: tuple[int, ...]
 
 
-encode_words = msgspec.msgpack.Encoder().encode
-decode_words = msgspec.msgpack.Decoder(MemberWords).decode
+encode_context = msgspec.msgpack.Encoder().encode
+decode_context = msgspec.msgpack.Decoder(ConfChangeContext).decode
 
 
 def _hash_id(*parts: str) -> int:
@@ -53,7 +53,7 @@ def cluster_id(member_ids: Sequence[int], token: str) -> int:
     return _hash_id("cluster", token, *(f"{member:x}" for member in sorted(member_ids)))
 
 
-class Roster:
+class MemberRoster:
     """The replicated list of members with their names and URLs, and the IDs of removed members."""
 
     def __init__(self, members: Mapping[int, Member] | None = None, removed: Sequence[int] = ()) -> None:
@@ -68,7 +68,7 @@ class Roster:
 
     def check(self, change: Change) -> None:
         """Raises MembershipError, with etcd's message, if the change contradicts this roster."""
-        context, old = decode_words(change.context), self._members.get(change.member_id)
+        context, old = decode_context(change.context), self._members.get(change.member_id)
         if change.member_id in self.removed:
             raise MembershipError(ID_REMOVED)
         if change.kind in (ChangeKind.REMOVE, ChangeKind.UPDATE):
@@ -90,7 +90,7 @@ class Roster:
             raise MembershipError(URLS_EXIST)
 
     def apply(self, change: Change) -> None:
-        context = decode_words(change.context)
+        context = decode_context(change.context)
         old = self._members.get(change.member_id)
         if change.kind is ChangeKind.REMOVE:
             self._members.pop(change.member_id, None)
@@ -113,9 +113,9 @@ class Roster:
 
     def encode(self) -> bytes:
         members = tuple((m.id, m.name, m.peer_urls, m.client_urls, m.is_learner) for m in self.members())
-        return encode_words(_Saved(members, tuple(sorted(self.removed))))
+        return encode_context(_Saved(members, tuple(sorted(self.removed))))
 
     @classmethod
-    def decode(cls, data: bytes) -> "Roster":
+    def decode(cls, data: bytes) -> "MemberRoster":
         saved = msgspec.msgpack.decode(data, type=_Saved)
         return cls({row[0]: Member(*row) for row in saved.members}, saved.removed)

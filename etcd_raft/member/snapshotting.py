@@ -10,9 +10,9 @@ from collections.abc import Generator
 from dataclasses import dataclass
 
 from component_base.clock import Clock
-from component_base.tasks import to_thread_to_the_end
-from etcd_raft.member.logdisk import LogDisk
+from component_base.tasks import to_thread_shielded
 from etcd_raft.member.replica import Replica
+from etcd_raft.member.wal_writer import WalWriter
 
 log = logging.getLogger(__name__)
 
@@ -20,7 +20,7 @@ log = logging.getLogger(__name__)
 RETRY_TICKS = 50
 #: While clients write, a snapshot rests after each slice, as PostgreSQL spreads its checkpoints: at full speed it takes
 #: a core and the disk from them. It still grows so many times as fast as the log, or the disk would fill.
-REST_SECONDS, LEAD = 0.1, 4
+THROTTLE_SECONDS, LEAD = 0.1, 4
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +46,7 @@ class SnapshotPolicy:
 class Snapshotter:
     """Writes snapshots of the state machine when the policy, a follower or a client needs one."""
 
-    def __init__(self, replica: Replica, policy: SnapshotPolicy, disk: LogDisk, clock: Clock) -> None:
+    def __init__(self, replica: Replica, policy: SnapshotPolicy, disk: WalWriter, clock: Clock) -> None:
         self._replica, self._policy, self._disk, self._clock = replica, policy, disk, clock
         #: Clients that wait for a snapshot.
         self._waiting = 0
@@ -87,14 +87,14 @@ class Snapshotter:
         written = logged = 0
         try:
             while chunk is not None:
-                await to_thread_to_the_end(writer.write, chunk)
+                await to_thread_shielded(writer.write, chunk)
                 written, before, logged = written + len(chunk), logged, replica.bytes_since_snapshot
                 # After a newer one from the leader, this one keeps a second state in memory.
                 is_urgent = self._waiting or replica.raw.wants_snapshot or replica.snapshot_index > meta.index
                 if logged > before and written > self._policy.burst_bytes + LEAD * logged and not is_urgent:
-                    await self._clock.sleep(REST_SECONDS)
+                    await self._clock.sleep(THROTTLE_SECONDS)
                 chunk = next(slices, None)
-            file = await to_thread_to_the_end(writer.finish)
+            file = await to_thread_shielded(writer.finish)
         except BaseException:
             writer.abort()
             raise

@@ -13,21 +13,21 @@ from collections.abc import Callable, Container, Iterator, Sequence
 
 import msgspec
 
+from etcd_raft.interfaces import Member
 from etcd_raft.member.batches import entries_of
-from etcd_raft.member.roster import MemberWords, encode_words
-from etcd_raft.ports import Member
+from etcd_raft.member.roster import ConfChangeContext, encode_context
 from etcd_raft.raft.membership import Change, ChangeKind, encode_change
-from etcd_raft.raft.messages import NOBODY, EntryKind, HardState, LogEntry, Ready, SnapshotMeta
+from etcd_raft.raft.messages import NO_MEMBER, EntryKind, HardState, LogEntry, Ready, SnapshotMeta
 from etcd_raft.wal.filesystem import FileSystem
-from etcd_raft.wal.log import SEGMENT_BYTES, Recovered, WriteAheadLog
-from etcd_raft.wal.records import RECOVERY, CorruptionError, Identity, Marker
+from etcd_raft.wal.log import SEGMENT_BYTES, RecoveredWal, WriteAheadLog
+from etcd_raft.wal.records import RECOVERY, CorruptionError, Identity, SnapshotMarker
 from etcd_raft.wal.snapshots import SnapshotFile, SnapshotHeader, SnapshotStore, SnapshotWriter
 from etcd_raft.wal.watermark import Watermark
 
 logger = logging.getLogger(__name__)
 
 
-class Restart(msgspec.Struct, frozen=True):
+class RecoveredState(msgspec.Struct, frozen=True):
     """The state from which a member continues."""
 
     identity: Identity
@@ -42,7 +42,7 @@ class Restart(msgspec.Struct, frozen=True):
         return self.snapshot.header.meta if self.snapshot is not None else SnapshotMeta()
 
 
-def _was_restored(log: Recovered) -> bool:
+def _was_restored(log: RecoveredWal) -> bool:
     """Returns whether the first snapshot covers only the bootstrap entries, as the one written by `restore` does.
 
     Its keys were never in the log, so replaying the log from index 1 cannot replace it.
@@ -81,25 +81,25 @@ class Storage:
         except FileNotFoundError:
             return False
 
-    def create(self, identity: Identity, bootstrap: Sequence[Member] = ()) -> Restart:
+    def create(self, identity: Identity, bootstrap: Sequence[Member] = ()) -> RecoveredState:
         """Creates a new member. The log of a new cluster begins by adding its members, the same on all of them."""
         self._identity = identity
         self.snapshots = SnapshotStore(self._fs, self._snap_directory)
         self.wal = WriteAheadLog.create(self._fs, self._wal_directory, identity, self._segment_bytes, self.watermark)
         return self._found(bootstrap)
 
-    def _found(self, bootstrap: Sequence[Member]) -> Restart:
+    def _found(self, bootstrap: Sequence[Member]) -> RecoveredState:
         entries = []
         for index, member in enumerate(sorted(bootstrap, key=lambda m: m.id), 1):
-            words = encode_words(MemberWords(0, 0, member.name, member.peer_urls, member.client_urls))
+            words = encode_context(ConfChangeContext(0, 0, member.name, member.peer_urls, member.client_urls))
             change = encode_change(Change(ChangeKind.ADD_VOTER, member.id, words))
             entries.append(LogEntry(index, 1, change, EntryKind.MEMBERSHIP))
         hard_state = HardState(term=1 if entries else 0, commit=len(entries))
         if entries:
             self.wal.append(hard_state, entries)
-        return Restart(self._identity, None, hard_state, tuple(entries))
+        return RecoveredState(self._identity, None, hard_state, tuple(entries))
 
-    def open(self, bootstrap: Sequence[Member] = ()) -> Restart:
+    def open(self, bootstrap: Sequence[Member] = ()) -> RecoveredState:
         """Continues after a stop or a crash. Raises CorruptionError if acknowledged data are missing.
 
         `bootstrap` is used only if the crash came before `create` had written the founders.
@@ -142,26 +142,26 @@ class Storage:
             raise CorruptionError(
                 f"{self._wal_directory}: the log does not continue snapshot {base}: {reason}; {RECOVERY}"
             )
-        return Restart(found.identity, snapshot, found.hard_state, entries, found.bare)
+        return RecoveredState(found.identity, snapshot, found.hard_state, entries, found.bare)
 
-    def take_over(self, restart: Restart, changes: Sequence[Change], request: bytes) -> Restart:
+    def take_over(self, restart: RecoveredState, changes: Sequence[Change], request: bytes) -> RecoveredState:
         """Marks the whole log as committed and appends membership changes and a request, for --force-new-cluster."""
         base = restart.entries[-1].index if restart.entries else restart.meta.index
         term = restart.hard_state.term
         added = tuple(
             LogEntry(base + n, term, encode_change(change), EntryKind.MEMBERSHIP) for n, change in enumerate(changes, 1)
         )
-        added += (LogEntry(base + len(added) + 1, term, *entries_of(NOBODY, [(0, request)])[0]),)
+        added += (LogEntry(base + len(added) + 1, term, *entries_of(NO_MEMBER, [(0, request)])[0]),)
         hard_state = HardState(term, restart.hard_state.vote, base + len(added))
         self.wal.append(hard_state, added)
-        return Restart(restart.identity, restart.snapshot, hard_state, (*restart.entries, *added), restart.bare)
+        return RecoveredState(restart.identity, restart.snapshot, hard_state, (*restart.entries, *added), restart.bare)
 
     def persist(self, ready: Ready, meanwhile: Callable[[], None] | None = None) -> None:
         """Appends a Ready's entries, hard state and snapshot marker to the WAL, and syncs it.
 
         The file of a received snapshot is already durable. `meanwhile` is called while the disk writes.
         """
-        marker = Marker(ready.snapshot.index, ready.snapshot.term) if ready.snapshot is not None else None
+        marker = SnapshotMarker(ready.snapshot.index, ready.snapshot.term) if ready.snapshot is not None else None
         self.wal.append(ready.hard_state, ready.entries, marker, meanwhile)
         if marker is not None:
             self._forget_older(marker)
@@ -183,11 +183,11 @@ class Storage:
 
     def mark_snapshot(self, meta: SnapshotMeta, sent: Container[int] = ()) -> None:
         """A snapshot of our own is durable: writes its marker, and removes log segments from before the last one."""
-        marker = Marker(meta.index, meta.term)
+        marker = SnapshotMarker(meta.index, meta.term)
         self.wal.append(None, (), marker)
         self._forget_older(marker, sent)
 
-    def _forget_older(self, marker: Marker, sent: Container[int] = ()) -> None:
+    def _forget_older(self, marker: SnapshotMarker, sent: Container[int] = ()) -> None:
         self._marked.add((marker.index, marker.term))
         if oldest := self.snapshots.purge(self._marked, sent):
             self.wal.release(oldest)

@@ -9,11 +9,11 @@ from collections.abc import Iterator
 
 from component_base.distribution import Distribution
 from component_base.http2.calls import HostedMethod
-from component_base.http2.host import Http2Host
+from component_base.http2.host import GrpcServer
+from component_base.metric_types import DEFAULT_BUCKETS
 from component_base.metrics_text import Family, labelled
-from component_base.tallies import DEFAULT_BUCKETS
+from etcd_raft.interfaces import ReplicatedLog
 from etcd_raft.metrics.store import one
-from etcd_raft.ports import ReplicatedLog
 
 _LABELS = ("grpc_method", "grpc_service", "grpc_type")
 
@@ -41,12 +41,12 @@ def _identity(method: HostedMethod) -> str:
     return labelled(_LABELS, (name, service, kinds.get((method.streams_in, method.streams_out), "bidi_stream")))
 
 
-def record_durations(host: Http2Host) -> None:
+def record_durations(host: GrpcServer) -> None:
     for method in host.methods.values():
         method.durations = Distribution(DEFAULT_BUCKETS)
 
 
-def of_calls(host: Http2Host) -> Iterator[Family]:
+def grpc_families(host: GrpcServer) -> Iterator[Family]:
     started = Family("grpc_server_started_total", "counter", "Calls begun.")
     handled = Family("grpc_server_handled_total", "counter", "Calls ended.")
     received = Family("grpc_server_msg_received_total", "counter", "Messages received in calls.")

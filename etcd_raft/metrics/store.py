@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from component_base.metrics_text import Family, labelled
 from etcd_raft.front.server.access import StoreLimits
 from etcd_raft.front.server.maintenance import API_VERSION
-from etcd_raft.ports import ReplicatedLog
+from etcd_raft.interfaces import ReplicatedLog
 from etcd_raft.store.machine import StoreMachine
 
 

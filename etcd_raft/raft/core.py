@@ -15,7 +15,7 @@ from typing import Protocol
 from etcd_raft.raft import following, leading, voting
 from etcd_raft.raft.log import RaftLog
 from etcd_raft.raft.membership import Change, changed
-from etcd_raft.raft.messages import NOBODY, EntryKind, HardState, LogEntry, Message, MessageType, ReadState, Role
+from etcd_raft.raft.messages import NO_MEMBER, EntryKind, HardState, LogEntry, Message, MessageType, ReadState, Role
 from etcd_raft.raft.progress import Progress
 from etcd_raft.raft.reading import ReadQueue
 
@@ -47,7 +47,7 @@ class RaftConfig:
     log_bytes: int = 64 << 20
 
     def __post_init__(self) -> None:
-        assert self.member_id != NOBODY
+        assert self.member_id != NO_MEMBER
         assert self.election_ticks > 1
 
 
@@ -72,12 +72,12 @@ class Raft:
         self.term = hard_state.term
         self.vote = hard_state.vote
         self.persisted = hard_state
-        self.leader = NOBODY
+        self.leader = NO_MEMBER
         self.role = Role.FOLLOWER
         self.configuration = log.snapshot.configuration
         self.progress: dict[int, Progress] = {}
         self.votes: dict[int, bool] = {}
-        self.transferee = NOBODY
+        self.transferee = NO_MEMBER
         #: In this term the leader has offered its place to a member, so earlier promises not to vote may be broken.
         self.has_offered_lead = False
         #: Ticks since the last message of a leader, or since the start: promises from before the start are unknown.
@@ -100,12 +100,12 @@ class Raft:
         if term != self.term:
             assert term > self.term, "terms only grow"
             self.term = term
-            self.vote = NOBODY
-        self.leader = NOBODY
+            self.vote = NO_MEMBER
+        self.leader = NO_MEMBER
         self.votes = {}
         self.election_elapsed = 0
         self.election_timeout = self.config.election_ticks + self.rng.randrange(self.config.election_ticks)
-        self.transferee = NOBODY
+        self.transferee = NO_MEMBER
         self.has_offered_lead = False
         self.pending_change_index = 0
         self.progress = {}
@@ -122,7 +122,7 @@ class Raft:
         assert self.role is not Role.LEADER, "a leader never campaigns"
         # Asking is harmless: neither term nor vote changes, so a failed attempt disturbs nobody.
         self.votes = {}
-        self.leader = NOBODY
+        self.leader = NO_MEMBER
         self.role = Role.PRE_CANDIDATE
 
     def become_candidate(self) -> None:
@@ -183,7 +183,7 @@ class Raft:
     def is_alone(self) -> bool:
         return len(self.configuration.members()) < 2
 
-    def lose_sight_of(self, member: int) -> None:
+    def on_peer_disconnected(self, member: int) -> None:
         """Called when the connection to a member has broken. If that member is the leader, its process has probably
         ended: shortens the time until an election, and keeps requests for the next leader.
 
@@ -193,7 +193,7 @@ class Raft:
         if self.config.lease_reads:
             return
         if member == self.leader and self.role is Role.FOLLOWER and self.config.pre_vote:
-            self.leader = NOBODY
+            self.leader = NO_MEMBER
             # All notice at once that its process has ended. Without turns, they would split the votes, which costs a
             # whole time-out.
             turn = sum(voter < self.id for voter in self.configuration.voters if voter != member)
@@ -204,7 +204,7 @@ class Raft:
         of the quorum may be two election time-outs away.
         """
         if self.role is Role.LEADER:
-            self.become_follower(self.term, NOBODY)
+            self.become_follower(self.term, NO_MEMBER)
 
     def is_promotable(self) -> bool:
         return self.id in self.configuration.voters and self.log.pending_snapshot is None
@@ -239,7 +239,7 @@ class Raft:
     def _meet_higher_term(self, message: Message) -> bool:
         """Adopts the higher term; returns False if the message must be ignored."""
         if message.kind is MessageType.VOTE or message.kind is MessageType.PRE_VOTE:
-            hears_a_leader = self.leader != NOBODY and self.election_elapsed < self.config.election_ticks
+            hears_a_leader = self.leader != NO_MEMBER and self.election_elapsed < self.config.election_ticks
             has_promised = self.config.lease_reads and self.silence < self.config.election_ticks
             if (hears_a_leader or has_promised) and message.context != voting.TRANSFER:
                 return False  # a disconnected or removed member must not replace a working leader (section 4.2.3)
@@ -247,7 +247,7 @@ class Raft:
             message.kind is MessageType.PRE_VOTE_RESPONSE and not message.reject
         ):
             return True  # these messages name a term that nobody has entered yet
-        self.become_follower(message.term, message.sender if message.kind in _FROM_LEADER else NOBODY)
+        self.become_follower(message.term, message.sender if message.kind in _FROM_LEADER else NO_MEMBER)
         return True
 
     def _answer_stale(self, message: Message) -> None:
@@ -264,7 +264,7 @@ class Raft:
         """Appends (leader) or forwards (follower); False if no leader is known."""
         if self.role is Role.LEADER:
             return leading.propose(self, entries)
-        if self.role is not Role.FOLLOWER or self.leader == NOBODY:
+        if self.role is not Role.FOLLOWER or self.leader == NO_MEMBER:
             return False
         carried = tuple(LogEntry(0, 0, data, kind) for data, kind in entries)
         self.send(Message(MessageType.PROPOSE, self.leader, self.id, entries=carried))
@@ -275,7 +275,7 @@ class Raft:
         if self.role is Role.LEADER:
             leading.read_index(self, self.id, context)
             return True
-        if self.role is not Role.FOLLOWER or self.leader == NOBODY:
+        if self.role is not Role.FOLLOWER or self.leader == NO_MEMBER:
             return False
         self.send(Message(MessageType.READ_INDEX, self.leader, self.id, context=context))
         return True
@@ -283,7 +283,7 @@ class Raft:
     def transfer_leader(self, to: int) -> None:
         if self.role is Role.LEADER:
             leading.transfer(self, to)
-        elif self.leader != NOBODY:
+        elif self.leader != NO_MEMBER:
             self.send(Message(MessageType.TRANSFER_LEADER, self.leader, to, self.term))
 
     # -- The log
@@ -302,11 +302,11 @@ class Raft:
         if self.role is not Role.LEADER:
             return
         if self.id not in configuration.voters:
-            self.become_follower(self.term, NOBODY)
+            self.become_follower(self.term, NO_MEMBER)
             return
         self._rebuild_progress()
         if self.transferee not in configuration.voters:
-            self.transferee = NOBODY
+            self.transferee = NO_MEMBER
         # With fewer voters, more entries may now have a majority.
         leading.commit_and_broadcast(self)
         for member in sorted(self.progress):

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from etcd_raft.raft import voting
-from etcd_raft.raft.messages import NOBODY, Message, MessageType, ReadState, Role
+from etcd_raft.raft.messages import NO_MEMBER, Message, MessageType, ReadState, Role
 
 if TYPE_CHECKING:
     from etcd_raft.raft.core import Raft
@@ -18,7 +18,9 @@ def _acknowledge_leader(raft: Raft, message: Message) -> None:
     assert message.term == raft.term
     if raft.role is not Role.FOLLOWER:
         raft.become_follower(message.term, message.sender)
-    assert raft.leader in (NOBODY, message.sender), f"two leaders in term {raft.term}: {raft.leader}, {message.sender}"
+    assert raft.leader in (NO_MEMBER, message.sender), (
+        f"two leaders in term {raft.term}: {raft.leader}, {message.sender}"
+    )
     raft.election_elapsed = raft.silence = 0
     raft.leader = message.sender
 
@@ -74,10 +76,10 @@ def handle_read_response(raft: Raft, message: Message) -> None:
 
 def forward_proposal(raft: Raft, message: Message) -> None:
     """Forwards a misdirected proposal to the leader, but never back to its sender, which could loop forever."""
-    if raft.leader != NOBODY and raft.leader != message.sender:
+    if raft.leader != NO_MEMBER and raft.leader != message.sender:
         raft.send(Message(MessageType.PROPOSE, raft.leader, raft.id, entries=message.entries))
 
 
 def forward_transfer(raft: Raft, message: Message) -> None:
-    if raft.leader != NOBODY:
+    if raft.leader != NO_MEMBER:
         raft.send(Message(MessageType.TRANSFER_LEADER, raft.leader, message.sender, raft.term))

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from etcd_raft.raft.messages import NOBODY, EntryKind, Message, MessageType, ReadState, Role
+from etcd_raft.raft.messages import NO_MEMBER, EntryKind, Message, MessageType, ReadState, Role
 from etcd_raft.raft.progress import ProgressState
 from etcd_raft.raft.quorum import VoteResult, committed_index, vote_result
 
@@ -23,9 +23,9 @@ def tick(raft: Raft) -> None:
         raft.election_elapsed = 0
         raft.trim_log()
         if not _quorum_is_active(raft):
-            raft.become_follower(raft.term, NOBODY)
+            raft.become_follower(raft.term, NO_MEMBER)
             return
-        raft.transferee = NOBODY  # a transfer that takes longer than an election time-out has failed
+        raft.transferee = NO_MEMBER  # a transfer that takes longer than an election time-out has failed
     broadcast_heartbeat(raft)
 
 
@@ -189,7 +189,7 @@ def report_unreachable(raft: Raft, to: int) -> None:
 
 
 def propose(raft: Raft, entries: Sequence[tuple[bytes, EntryKind]]) -> bool:
-    if raft.transferee != NOBODY:
+    if raft.transferee != NO_MEMBER:
         return False
     if any(kind is EntryKind.MEMBERSHIP for _, kind in entries):
         if len(entries) > 1 or raft.pending_change_index > raft.log.applied:

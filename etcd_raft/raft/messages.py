@@ -10,7 +10,7 @@ import msgspec
 from etcd_raft.raft.membership import Configuration
 
 #: A member id that no member has: no known leader, or no vote.
-NOBODY = 0
+NO_MEMBER = 0
 
 
 class EntryKind(IntEnum):
@@ -41,7 +41,7 @@ class HardState(msgspec.Struct, frozen=True, gc=False):
     """What must survive a crash besides the log (thesis figure 3.1); `commit` only speeds up a restart."""
 
     term: int = 0
-    vote: int = NOBODY
+    vote: int = NO_MEMBER
     commit: int = 0
 
 
@@ -77,7 +77,7 @@ class Message(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
 
     kind: MessageType
     to: int
-    sender: int = NOBODY
+    sender: int = NO_MEMBER
     term: int = 0
     #: APPEND: term of the entry before `entries`. VOTE: term of the last entry. Rejections: term at `reject_hint`.
     log_term: int = 0

@@ -51,7 +51,7 @@ class RawNode(Raft):
 
     def report_unreachable(self, member: int) -> None:
         leading.report_unreachable(self, member)
-        self.lose_sight_of(member)
+        self.on_peer_disconnected(member)
 
     def report_snapshot(self, member: int, arrived: bool) -> None:
         leading.report_snapshot(self, member, arrived)

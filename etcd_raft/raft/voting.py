@@ -8,7 +8,7 @@ from enum import Enum
 from typing import TYPE_CHECKING
 
 from etcd_raft.raft import leading
-from etcd_raft.raft.messages import NOBODY, EntryKind, Message, MessageType, Role
+from etcd_raft.raft.messages import NO_MEMBER, EntryKind, Message, MessageType, Role
 from etcd_raft.raft.quorum import VoteResult, vote_result
 
 if TYPE_CHECKING:
@@ -51,7 +51,7 @@ def _count(raft: "Raft", voter: int, granted: bool) -> bool:
     if result is VoteResult.PENDING:
         return False
     if result is VoteResult.LOST:
-        raft.become_follower(raft.term, NOBODY)
+        raft.become_follower(raft.term, NO_MEMBER)
     elif raft.role is Role.PRE_CANDIDATE:
         campaign(raft, Campaign.VOTE)
     else:
@@ -69,7 +69,7 @@ def handle_request(raft: "Raft", message: Message) -> None:
     response = MessageType.PRE_VOTE_RESPONSE if is_pre_vote else MessageType.VOTE_RESPONSE
     is_free = (
         raft.vote == message.sender
-        or (raft.vote == NOBODY and raft.leader == NOBODY)
+        or (raft.vote == NO_MEMBER and raft.leader == NO_MEMBER)
         or (is_pre_vote and message.term > raft.term)
     )
     if not is_free or not raft.log.is_up_to_date(message.index, message.log_term):

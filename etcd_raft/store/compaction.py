@@ -8,7 +8,7 @@ from collections import deque
 from dataclasses import dataclass
 
 from component_base.clock import Clock
-from etcd_raft.ports import EtcdError, ReplicatedLog
+from etcd_raft.interfaces import EtcdError, ReplicatedLog
 from etcd_raft.store import requests
 from etcd_raft.store.machine import StoreMachine
 from skiff_pb.etcd import rpc_pb2
@@ -20,7 +20,7 @@ SAMPLES = 10
 
 
 @dataclass(frozen=True, slots=True)
-class Schedule:
+class CompactionSchedule:
     """What to keep: the last `revisions`, or everything younger than `seconds`. If both are 0, everything."""
 
     revisions: int = 0
@@ -35,7 +35,7 @@ class Schedule:
 class Retention:
     """Decides up to which revision history can be removed; call `look` once per period."""
 
-    def __init__(self, schedule: Schedule) -> None:
+    def __init__(self, schedule: CompactionSchedule) -> None:
         self._schedule = schedule
         window = round(schedule.seconds / schedule.period) if schedule.seconds else 0
         self._seen: deque[int] = deque(maxlen=window + 1)
@@ -48,7 +48,9 @@ class Retention:
         return self._seen[0] if len(self._seen) == self._seen.maxlen else 0
 
 
-async def compact_for_ever(node: ReplicatedLog, store: StoreMachine, clock: Clock, schedule: Schedule) -> None:
+async def run_auto_compaction(
+    node: ReplicatedLog, store: StoreMachine, clock: Clock, schedule: CompactionSchedule
+) -> None:
     if not schedule.revisions and not schedule.seconds:
         return
     retention = Retention(schedule)

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from component_base.clock import Clock
 from component_base.rpc import RpcError
-from etcd_raft.ports import EtcdError, Member, ReplicatedLog
+from etcd_raft.interfaces import EtcdError, Member, ReplicatedLog
 from etcd_raft.store import requests
 from etcd_raft.store.machine import CORRUPT, StoreMachine
 from etcd_raft.store.mvcc.hashing import hash_steps
@@ -19,7 +19,7 @@ from etcd_raft.store.mvcc.reading import check_revision
 from skiff_pb.raft import peer_pb2
 
 if TYPE_CHECKING:
-    from etcd_raft.transport.questions import PeerQuestions
+    from etcd_raft.transport.peer_queries import PeerQueries
 
 log = logging.getLogger(__name__)
 
@@ -41,12 +41,12 @@ async def hashed(store: StoreMachine, revision: int = 0) -> peer_pb2.HashReply:
 
 
 @dataclass
-class CorruptionWatch:
+class CorruptionChecker:
     """Compares KV hashes between members. The leader does so every `_seconds`; 0 disables that."""
 
     _node: ReplicatedLog
     _store: StoreMachine
-    _peers: "PeerQuestions"
+    _peers: "PeerQueries"
     _clock: Clock
     _seconds: float
 

@@ -9,19 +9,19 @@ from typing import Any, Final
 
 from component_base import rpc
 from component_base.varints import number
-from etcd_raft.ports import AppliedEntry, EtcdError
+from etcd_raft.interfaces import AppliedEntry, EtcdError
 from etcd_raft.store import requests, saved_state
 from etcd_raft.store.auth import access
-from etcd_raft.store.auth.accounts import Accounts, Caller
+from etcd_raft.store.auth.accounts import AuthStore, Caller
 from etcd_raft.store.lease.table import LeaseTable
 from etcd_raft.store.mvcc import transaction
 from etcd_raft.store.mvcc.keyspace import Keyspace
 from etcd_raft.store.mvcc.record import Reply
-from etcd_raft.store.mvcc.shelving import Recent
+from etcd_raft.store.mvcc.shelving import RecentRecords
 from etcd_raft.store.mvcc.sorting import Pause
 from etcd_raft.store.mvcc.swap import swap
 from etcd_raft.store.mvcc.watching import WatchTable
-from etcd_raft.store.refusals import refused
+from etcd_raft.store.rpc_errors import etcd_error
 from etcd_raft.store.saved_state import SavedState
 from skiff_pb.etcd import rpc_pb2
 
@@ -42,14 +42,14 @@ _CHANGES: Final = frozenset(
 class StoreMachine:
     """The replicated state machine: keys, leases, alarms and users. The gRPC services read from it."""
 
-    def __init__(self, recent: Callable[[], Recent | None] = lambda: None, pause: Pause = tuple) -> None:
+    def __init__(self, recent: Callable[[], RecentRecords | None] = lambda: None, pause: Pause = tuple) -> None:
         """`recent` is called for each key space, which then keeps only its newest values in memory."""
         self._recent, self._pause = recent, pause
         self.space = Keyspace(recent())
         self.leases = LeaseTable()
         self.watches = WatchTable(self.space)
         self.alarms: set[tuple[int, int]] = set()
-        self.accounts = Accounts()
+        self.accounts = AuthStore()
         self.applied_index = 0
         self.txns = 0
         self._is_awaited = True
@@ -63,10 +63,10 @@ class StoreMachine:
             requests.LeaseRenew: self._lease_renew,
             requests.LeaseCheckpoint: self._lease_checkpoint,
             requests.Alarm: self._alarm,
-            requests.Raise: self._raise,
+            requests.BumpRevision: self._raise,
             requests.AuthChange: self._auth_change,
             requests.AuthToken: self._auth_token,
-            requests.AsUser: self._as_user,
+            requests.AuthenticatedRequest: self._as_user,
         }
 
     def apply(self, entries: Sequence[AppliedEntry]) -> list[object]:
@@ -131,7 +131,7 @@ class StoreMachine:
     def _handle(self, data: bytes, term: int, caller: Caller | None) -> Reply:
         request = requests.request_in(data)
         if self.alarms and type(request) in _CHANGES and self.has_alarm(CORRUPT):
-            raise refused("corrupt cluster")
+            raise etcd_error("corrupt cluster")
         return self._handlers[type(request)](request, term, caller)
 
     def _put(self, request: rpc_pb2.PutRequest, term: int, caller: Caller | None) -> Reply:
@@ -156,9 +156,9 @@ class StoreMachine:
         # As in etcd, every user may compact, also an apiserver's; automatic compaction has no user at all.
         revision = request.revision
         if revision <= self.space.compacted:
-            raise refused("mvcc: required revision has been compacted")
+            raise etcd_error("mvcc: required revision has been compacted")
         if revision > self.space.revision:
-            raise refused("mvcc: required revision is a future revision")
+            raise etcd_error("mvcc: required revision is a future revision")
         self.space.compact(revision)
         return Reply(self.space.revision, b"")
 
@@ -173,7 +173,7 @@ class StoreMachine:
         if request.term == 0:
             access.check_lease(self.accounts, caller, lease)
         if request.term == 0 or (request.term == term and request.renewals == lease.renewals):
-            write = transaction.Write(self.space, self.leases)
+            write = transaction.WriteTxn(self.space, self.leases)
             # Sorted, so that every member produces the same events in the same order.
             write.delete([self.space.live[key] for key in sorted(lease.keys)])
             write.finish()
@@ -191,7 +191,7 @@ class StoreMachine:
                 self.leases.checkpoint(lease_id, remaining)
         return Reply(self.space.revision, b"")
 
-    def _raise(self, request: requests.Raise, term: int, caller: Caller | None) -> Reply:
+    def _raise(self, request: requests.BumpRevision, term: int, caller: Caller | None) -> Reply:
         self.space.raise_to(max(request.revision, self.space.revision + request.gap))
         return Reply(self.space.revision, b"")
 
@@ -214,7 +214,7 @@ class StoreMachine:
             self.accounts.on_assigned(request.user, request.token)
         return Reply(self.space.revision, b"")
 
-    def _as_user(self, request: requests.AsUser, term: int, caller: Caller | None) -> Reply:
+    def _as_user(self, request: requests.AuthenticatedRequest, term: int, caller: Caller | None) -> Reply:
         caller = Caller(request.user, request.auth_revision)
         # Who administers users may have changed them just before, through another member or with an older token.
         if self.accounts.is_enabled and request.request[:1] != requests.AUTH_CHANGE:
@@ -223,4 +223,4 @@ class StoreMachine:
 
     def _refuse_growth(self) -> None:
         if self.has_alarm(NOSPACE):
-            raise refused("mvcc: database space exceeded")
+            raise etcd_error("mvcc: database space exceeded")

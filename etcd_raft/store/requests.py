@@ -57,7 +57,7 @@ class Alarm(msgspec.Struct, frozen=True, array_like=True):
     active: bool
 
 
-class Raise(msgspec.Struct, frozen=True, array_like=True):
+class BumpRevision(msgspec.Struct, frozen=True, array_like=True):
     """A request to bump the revision to at least `revision` and compact all earlier history."""
 
     revision: int
@@ -80,7 +80,7 @@ class AuthToken(msgspec.Struct, frozen=True, array_like=True):
     auth_revision: int
 
 
-class AsUser(msgspec.Struct, frozen=True, array_like=True):
+class AuthenticatedRequest(msgspec.Struct, frozen=True, array_like=True):
     """A request on behalf of a user. Permissions are checked again when it is applied, since roles may have changed."""
 
     user: str
@@ -99,10 +99,10 @@ _KINDS: Final[dict[type, bytes]] = {
     LeaseRenew: b"N",
     LeaseCheckpoint: b"K",
     Alarm: b"A",
-    Raise: b"J",
+    BumpRevision: b"J",
     AuthChange: AUTH_CHANGE,
     AuthToken: b"O",
-    AsUser: b"S",
+    AuthenticatedRequest: b"S",
 }
 _encode = msgspec.msgpack.Encoder().encode
 _DECODERS: Final[Mapping[int, Callable[[bytes], Any]]] = {

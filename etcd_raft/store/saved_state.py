@@ -10,7 +10,7 @@ from etcd_raft.store.auth.accounts import Dump as AccountsDump
 from etcd_raft.store.lease.table import LeaseRow
 from etcd_raft.store.mvcc import dump, loading
 from etcd_raft.store.mvcc.keyspace import Keyspace
-from etcd_raft.store.mvcc.shelving import Recent
+from etcd_raft.store.mvcc.shelving import RecentRecords
 from etcd_raft.store.mvcc.sorting import Pause
 
 _FORMAT: Final = 2
@@ -45,7 +45,7 @@ def save(
     return dump.dump(space, msgspec.msgpack.encode(_Meta(_FORMAT, applied_index, leases, sorted(alarms), accounts)))
 
 
-def load(chunks: Iterable[bytes], recent: Recent | None = None, pause: Pause = tuple) -> SavedState:
+def load(chunks: Iterable[bytes], recent: RecentRecords | None = None, pause: Pause = tuple) -> SavedState:
     """Decodes a member's state from snapshot chunks. Raises ValueError if they are not a snapshot of this datastore."""
     stream = loading.items(chunks)
     buffer, start, end = next(stream)

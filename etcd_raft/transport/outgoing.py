@@ -16,17 +16,17 @@ from typing import Protocol
 
 from component_base.clock import Clock
 from component_base.http2.channel import DATASTORE_MESSAGE_BYTES, Http2Channel, RequestStream
+from component_base.metric_types import Counter, DurationHistogram
 from component_base.rpc import ClientTls, RpcError
-from component_base.tallies import Counter, Durations
 from component_base.tasks import spawn
-from component_base.unheard import UNHEARD_SECONDS, is_unheard
-from etcd_raft.ports import Member, unavailable
+from component_base.tcp_liveness import ACK_TIMEOUT_SECONDS, is_peer_unreachable
+from etcd_raft.interfaces import Member, unavailable
 from etcd_raft.raft.messages import Message, MessageType, SnapshotMeta
 from etcd_raft.transport import wire
 from etcd_raft.transport.addresses import parse_url
 from etcd_raft.transport.mailbox import Mailbox
-from etcd_raft.transport.parts import parts_of
-from etcd_raft.transport.questions import ask
+from etcd_raft.transport.peer_queries import call_peer
+from etcd_raft.transport.snapshot_stream import parts_of
 from etcd_raft.wal.records import CorruptionError
 from etcd_raft.wal.snapshots import SnapshotFile, SnapshotWriter
 from skiff_pb.raft import peer_pb2
@@ -36,7 +36,7 @@ log = logging.getLogger(__name__)
 PEER = peer_pb2.DESCRIPTOR.services_by_name["Peer"]
 OUTBOX_BYTES = 64 << 20
 OUTBOX_MESSAGES = 8192
-MAX_COMPLAINTS = 8
+MAX_LOGGED_ERRORS = 8
 REMOVED = "the member has been permanently removed from the cluster"
 SNAPSHOT_SECONDS = 600.0
 #: A failed snapshot is reported after a pause that doubles: the leader sends it again at once, also to a full disk.
@@ -46,7 +46,7 @@ GONE_SECONDS = 5.0
 SENT = Counter("etcd_network_peer_sent_bytes_total", "Bytes sent to peers.", ("To",))
 SEND_FAILURES = Counter("etcd_network_peer_sent_failures_total", "Times that sending to a peer failed.", ("To",))
 BEATS_FAILED = Counter("etcd_server_heartbeat_send_failures_total", "Times that a peer could not be sent to.")
-ROUND_TRIP = Durations(
+ROUND_TRIP = DurationHistogram(
     "etcd_network_peer_round_trip_time_seconds",
     "From sending to a peer until it has said that it read it.",
     ("To",),
@@ -209,7 +209,7 @@ class PeerTransport:
         peer = self._peers.get(leader)
         if peer is None:
             raise unavailable("no leader")
-        await ask(peer.url, self.tls, PEER, "Promote", peer_pb2.PromoteRequest(member_id=member_id), 7.0)
+        await call_peer(peer.url, self.tls, PEER, "Promote", peer_pb2.PromoteRequest(member_id=member_id), 7.0)
 
     def is_connected(self, member: int) -> bool:
         peer = self._peers.get(member)
@@ -234,7 +234,7 @@ class PeerTransport:
 
 
 class _Peer:
-    """The node's thread may use `url`, `is_connected` and `is_unheard`, and nothing else."""
+    """The node's thread may use `url`, `is_connected` and `is_peer_unreachable`, and nothing else."""
 
     def __init__(self, transport: PeerTransport, member: int, urls: tuple[str, ...]) -> None:
         self.urls = urls
@@ -323,7 +323,9 @@ class _Peer:
 
     def is_unheard(self) -> bool:
         """Whether the host acknowledges nothing; False if all envelopes were acknowledged."""
-        return self._transport.clock.monotonic() - self._waits_since >= UNHEARD_SECONDS and is_unheard(self._socket)
+        return self._transport.clock.monotonic() - self._waits_since >= ACK_TIMEOUT_SECONDS and is_peer_unreachable(
+            self._socket
+        )
 
     def stop(self) -> None:
         self.task.cancel()
@@ -342,7 +344,7 @@ class _Peer:
                 if isinstance(problem, RpcError) and problem.message == REMOVED:
                     self._transport.at_node(self._transport.listener.removed_elsewhere)
                 complaint = str(problem)
-                if complaint not in self._complaints and len(self._complaints) < MAX_COMPLAINTS:
+                if complaint not in self._complaints and len(self._complaints) < MAX_LOGGED_ERRORS:
                     log.warning("the connection to member %x at %s is down: %s", self._member, self.url, complaint)
                     self._complaints.add(complaint)
             self.is_connected = False
@@ -420,7 +422,7 @@ class _Peer:
                 membership=file.header.membership,
             )
             parts = parts_of(first, self._transport.source.chunks(file))
-            await ask(self.url, self._transport.tls, PEER, "InstallSnapshot", parts, SNAPSHOT_SECONDS)
+            await call_peer(self.url, self._transport.tls, PEER, "InstallSnapshot", parts, SNAPSHOT_SECONDS)
             log.info("member %x has taken a snapshot of %d bytes", self._member, file.size)
             self._pause = FIRST_PAUSE
             return True

@@ -10,9 +10,9 @@ from dataclasses import asdict, dataclass
 from typing import Any
 
 from component_base.clock import Clock
+from component_base.metric_types import Counter
 from component_base.rpc import CallContext, Code, DirectStream, RpcError
-from component_base.tallies import Counter
-from component_base.tasks import to_thread_to_the_end
+from component_base.tasks import to_thread_shielded
 from etcd_raft.raft.messages import Message, SnapshotMeta
 from etcd_raft.transport import wire
 from etcd_raft.transport.outgoing import REMOVED, ConnectedNode, SnapshotFiles
@@ -23,7 +23,7 @@ log = logging.getLogger(__name__)
 RECEIPT_SECONDS = 0.5
 RECEIVED = Counter("etcd_network_peer_received_bytes_total", "Bytes received from peers.", ("From",))
 #: An envelope, its messages, and their size.
-Opened = tuple[peer_pb2.Envelope, list[Message], int]
+DecodedEnvelope = tuple[peer_pb2.Envelope, list[Message], int]
 
 
 def _decoded(encoded: Iterable[bytes]) -> list[Message]:
@@ -33,7 +33,7 @@ def _decoded(encoded: Iterable[bytes]) -> list[Message]:
         raise RpcError(Code.INVALID_ARGUMENT, f"a message does not decode: {problem}") from None
 
 
-def opened(data: bytes) -> Opened:
+def decode_envelope(data: bytes) -> DecodedEnvelope:
     """Decodes an envelope of Raft messages. Thread-safe. Raises RpcError."""
     envelope = peer_pb2.Envelope.FromString(data)
     encoded = list(envelope.messages)
@@ -75,13 +75,13 @@ class PeerHandler:
         It needs no task, so the Raft core gets a message in the event-loop iteration in which it was read.
         """
         take = self.receiver(stream.send)
-        return lambda data: take(opened(data))
+        return lambda data: take(decode_envelope(data))
 
-    def receiver(self, answer: Callable[[bytes], None]) -> Callable[[Opened], None]:
+    def receiver(self, answer: Callable[[bytes], None]) -> Callable[[DecodedEnvelope], None]:
         """The part of `open_exchange` that needs the node. Only its result touches the node."""
         sender, due = 0, float("-inf")
 
-        def take(found: Opened) -> None:
+        def take(found: DecodedEnvelope) -> None:
             nonlocal sender, due
             envelope, messages, size = found
             if envelope.sequence == 1:
@@ -130,8 +130,8 @@ class PeerHandler:
         writer = await asyncio.to_thread(self._sink.create_snapshot, meta, membership, "received")
         try:
             async for part in requests:
-                await to_thread_to_the_end(writer.write, part.chunk)
-            file = await to_thread_to_the_end(writer.finish)
+                await to_thread_shielded(writer.write, part.chunk)
+            file = await to_thread_shielded(writer.finish)
         except BaseException:
             writer.abort()
             raise

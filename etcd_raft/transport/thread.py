@@ -1,7 +1,7 @@
 """Moves the connections between members to a second thread, with an event loop of its own.
 
 That thread owns the peers' port and each `_Peer`: sockets, TLS and its certificates, HTTP/2, outboxes, encoding and
-decoding, and the metrics of sending. The main thread owns the node, `PeerHandler` and `PeerQuestions`, and makes the
+decoding, and the metrics of sending. The main thread owns the node, `PeerHandler` and `PeerQueries`, and makes the
 rare single calls (`ask`). Workers read and write snapshot files. What one thread passes to the other is never changed,
 and goes through a `Mailbox`; beside that, the node only reads single values of a `_Peer`, which says which. Modules of
 HTTP/2 and tasks share nothing but constants, `lru_cache`s and a set, each of whose operations is atomic.
@@ -20,13 +20,13 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from component_base.http2.host import Http2Host
+from component_base.http2.host import GrpcServer
 from component_base.http2.streaming import each_of
 from component_base.rpc import CallContext, DirectStream, RpcService, handler_name
 from component_base.tasks import new_loop, spawn
 from etcd_raft.transport.mailbox import Mailbox
 from etcd_raft.transport.outgoing import OUTBOX_BYTES, PeerTransport
-from etcd_raft.transport.receiving import Opened, opened
+from etcd_raft.transport.receiving import DecodedEnvelope, decode_envelope
 
 log = logging.getLogger(__name__)
 
@@ -43,7 +43,7 @@ class PeerThread:
         self._ended = asyncio.Event()
         self._has_failed = False
 
-    def start(self, host: Http2Host, services: Sequence[RpcService]) -> None:
+    def start(self, host: GrpcServer, services: Sequence[RpcService]) -> None:
         """Takes over the transport, which has no peer yet, and the port of `host`, whose clients connect again."""
         main = asyncio.get_running_loop()
         to_node, to_peers = Mailbox(main, INBOX_BYTES, self._end), Mailbox(new_loop(), OUTBOX_BYTES, self._end)
@@ -70,7 +70,7 @@ class PeerThread:
             else:
                 self._over.set_exception(error)
 
-    def _run(self, host: Http2Host, loop: asyncio.AbstractEventLoop, main: asyncio.AbstractEventLoop) -> None:
+    def _run(self, host: GrpcServer, loop: asyncio.AbstractEventLoop, main: asyncio.AbstractEventLoop) -> None:
         try:
             with asyncio.Runner(loop_factory=lambda: loop) as runner:
                 runner.run(self._serve(host))
@@ -79,7 +79,7 @@ class PeerThread:
             self._has_failed = True
         main.call_soon_threadsafe(self._ended.set)
 
-    async def _serve(self, host: Http2Host) -> None:
+    async def _serve(self, host: GrpcServer) -> None:
         try:
             await host.start()
             await asyncio.wrap_future(self._over)
@@ -110,7 +110,7 @@ class _Relay:
         take = self._handler.receiver(lambda receipt: self._to_peers.post(partial(stream.send, receipt)))
         is_refused = False
 
-        def at_node(envelope: Opened) -> None:
+        def at_node(envelope: DecodedEnvelope) -> None:
             nonlocal is_refused
             try:
                 if not is_refused:  # more may have been read before the stream ends
@@ -119,4 +119,4 @@ class _Relay:
                 is_refused = True
                 self._to_peers.post(partial(stream.refuse, error))
 
-        return lambda data: self._to_node.post(partial(at_node, opened(data)), len(data), waits=True)
+        return lambda data: self._to_node.post(partial(at_node, decode_envelope(data)), len(data), waits=True)

@@ -17,7 +17,7 @@ from component_base.failpoints import failpoint
 from etcd_raft.raft.messages import CHANGES, HardState, LogEntry
 from etcd_raft.wal import records
 from etcd_raft.wal.filesystem import File, FileSystem
-from etcd_raft.wal.records import RECOVERY, CorruptionError, Identity, Marker
+from etcd_raft.wal.records import RECOVERY, CorruptionError, Identity, SnapshotMarker
 from etcd_raft.wal.watermark import Watermark
 
 SEGMENT_BYTES = 16 << 20
@@ -29,7 +29,7 @@ READ_BYTES = 512 << 10
 _NAME = re.compile(r"^([0-9a-f]{16})-([0-9a-f]{16})\.wal$")
 
 
-class Recovered(NamedTuple):
+class RecoveredWal(NamedTuple):
     """The result of reading the log at the start."""
 
     identity: Identity
@@ -38,7 +38,7 @@ class Recovered(NamedTuple):
     entries: tuple[LogEntry, ...]
     #: Up to this index they are committed and come without their data, since they are many: see `reread`.
     bare: int
-    markers: tuple[Marker, ...]
+    markers: tuple[SnapshotMarker, ...]
     #: The size of the incomplete frame that was removed at the end; 0 after a clean stop.
     cut_bytes: int
 
@@ -60,7 +60,7 @@ class _Replay:
         self.identity: Identity | None = None
         self.hard_state = HardState()
         self.entries: list[LogEntry] = []
-        self.markers: dict[int, Marker] = {}
+        self.markers: dict[int, SnapshotMarker] = {}
 
     def take(self, record: records.Record) -> None:
         if isinstance(record, LogEntry):
@@ -79,7 +79,7 @@ class _Replay:
                     self.entries[self.bare] = LogEntry(entry.index, entry.term, b"", entry.kind)
                     self._held -= len(entry.data)
                 self.bare += 1
-        elif isinstance(record, Marker):
+        elif isinstance(record, SnapshotMarker):
             self.markers[record.index] = record
             # A snapshot from the leader replaces the log if the log does not reach it, or has another term there.
             if not self.entries:
@@ -114,7 +114,7 @@ class WriteAheadLog:
         self._sequence = 1
         self._identity = Identity(0, 0)
         self._hard_state = HardState()
-        self._marker = Marker(0, 0)
+        self._marker = SnapshotMarker(0, 0)
         self._last_index = 0
         self.failed = False
 
@@ -150,7 +150,7 @@ class WriteAheadLog:
         segment_bytes: int = SEGMENT_BYTES,
         after: int = 0,
         watermark: Watermark | None = None,
-    ) -> "tuple[WriteAheadLog, Recovered]":
+    ) -> "tuple[WriteAheadLog, RecoveredWal]":
         """Prepares the last segment for new frames. Raises CorruptionError.
 
         Does not read segments that have only entries before `after`, the last one in a snapshot: if its term is
@@ -171,12 +171,12 @@ class WriteAheadLog:
                 f"{log._sequence - 1}, but {watermark.path} shows that frame {durable} was durable; {RECOVERY}"
             )
         log._identity, log._hard_state = replay.identity, replay.hard_state
-        log._marker = max(replay.markers.values(), key=lambda m: m.index, default=Marker(0, 0))
+        log._marker = max(replay.markers.values(), key=lambda m: m.index, default=SnapshotMarker(0, 0))
         log._last_index = max(log._marker.index, replay.entries[-1].index if replay.entries else 0)
         log._continue_segment(is_torn=cut > 0)
         markers = tuple(sorted(replay.markers.values(), key=lambda m: m.index))
         bare = replay.entries[replay.bare - 1].index if replay.bare else 0
-        return log, Recovered(replay.identity, replay.hard_state, tuple(replay.entries), bare, markers, cut)
+        return log, RecoveredWal(replay.identity, replay.hard_state, tuple(replay.entries), bare, markers, cut)
 
     def reread(self, bare: Sequence[LogEntry]) -> Iterator[LogEntry]:
         """Yields recovered entries with their data read back from disk. Call it before anything is appended."""
@@ -271,7 +271,7 @@ class WriteAheadLog:
         self,
         hard_state: HardState | None,
         entries: Sequence[LogEntry] = (),
-        marker: Marker | None = None,
+        marker: SnapshotMarker | None = None,
         meanwhile: Callable[[], None] | None = None,
     ) -> None:
         """Writes one frame and makes it durable. After an OSError the log accepts nothing more.

@@ -52,7 +52,7 @@ class CorruptionError(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Marker:
+class SnapshotMarker:
     """A WAL record stating that the snapshot up to this entry is durable."""
 
     index: int
@@ -66,7 +66,7 @@ class Identity(NamedTuple):
     member_id: int
 
 
-Record = LogEntry | HardState | Marker | Identity
+Record = LogEntry | HardState | SnapshotMarker | Identity
 
 
 class Frame(NamedTuple):
@@ -92,7 +92,7 @@ def encode_hard_state(state: HardState) -> bytes:
     return _HARD_STATE.pack(RecordType.HARD_STATE, state.term, state.vote, state.commit)
 
 
-def encode_marker(marker: Marker) -> bytes:
+def encode_marker(marker: SnapshotMarker) -> bytes:
     return _SNAPSHOT.pack(RecordType.SNAPSHOT, marker.index, marker.term)
 
 
@@ -151,7 +151,7 @@ def decode_records(payload: bytes) -> Iterator[Record]:
                 yield HardState(*_HARD_STATE.unpack_from(payload, offset)[1:])
                 offset += _HARD_STATE.size
             elif kind == RecordType.SNAPSHOT:
-                yield Marker(*_SNAPSHOT.unpack_from(payload, offset)[1:])
+                yield SnapshotMarker(*_SNAPSHOT.unpack_from(payload, offset)[1:])
                 offset += _SNAPSHOT.size
             elif kind == RecordType.IDENTITY:
                 _, cluster, member, version = _IDENTITY.unpack_from(payload, offset)

@@ -12,18 +12,24 @@ from typing import TYPE_CHECKING
 from apimachinery import Obj, names
 from apimachinery.fields import SPEC, Errors, Path, invalid, one_of, required
 from apimachinery.kind import RESET_BY_STATUS, Kind
-from kinds.admissionregistration.webhook_configuration import COMMON, RULES, condition, old_names, reserved
-from kinds.parts.cells import AGE, NAME, UNSET, Cells, named_reference
+from kinds.admissionregistration.webhook_configuration import (
+    COMMON,
+    RULES,
+    condition,
+    reserved_name_warnings,
+    validate_unreserved_name,
+)
 from kinds.parts.fields import same
 from kinds.parts.formats import Rule
+from kinds.parts.table_cells import AGE, NAME, UNSET, Cells, named_reference
 
 if TYPE_CHECKING:
     from kinds.admissionregistration.expressions.composition import PolicyExpressions
 
 
 MUTABLE = ("*", "CONNECT", "CREATE", "UPDATE")
-MOST_AUDIT_ANNOTATIONS = 20
-LONGEST_VALUE_EXPRESSION = 5 * 1024
+MAX_AUDIT_ANNOTATIONS = 20
+MAX_VALUE_EXPRESSION_BYTES = 5 * 1024
 _NOTHING = "validations or auditAnnotations must contain at least one item"
 _NO_EXPRESSION = "expression is not specified"
 _IDENTIFIER = re.compile(r"[_a-zA-Z][_a-zA-Z0-9]*")
@@ -47,7 +53,7 @@ def _policy(obj: Obj, old: Obj | None = None, *, mutating: bool = False) -> Erro
     if constraints and not constraints.get("resourceRules"):
         yield required(SPEC.child("matchConstraints", "resourceRules"))
     if mutating:
-        yield from mutable(constraints, SPEC.child("matchConstraints"))
+        yield from validate_mutating_operations(constraints, SPEC.child("matchConstraints"))
     if old is None or any(not same(spec.get(field), before.get(field)) for field in ("paramKind", "matchConditions")):
         for place, one in SPEC.each(spec, "matchConditions"):
             yield from condition(one, place, params=spec.get("paramKind") is not None)
@@ -61,10 +67,10 @@ def _policy(obj: Obj, old: Obj | None = None, *, mutating: bool = False) -> Erro
     if not mutating:
         yield from _decisions(spec, (obj.get("metadata") or {}).get("name") or "", expressions)
     if old is None:
-        yield from reserved(obj)
+        yield from validate_unreserved_name(obj)
 
 
-def mutable(constraints: Obj, path: Path) -> Errors:
+def validate_mutating_operations(constraints: Obj, path: Path) -> Errors:
     """Validates that a mutating policy matches only operations that carry an object; `*` means all of these."""
     place = path.child("resourceRules", "operations")
     for rule in constraints.get("resourceRules") or ():
@@ -79,8 +85,8 @@ def _decisions(spec: Obj, name: str, expressions: "PolicyExpressions") -> Errors
     for where, validation in SPEC.child("validations").items(validations):
         yield from _validation(validation, where, expressions)
     place = SPEC.child("auditAnnotations")
-    if len(annotations) > MOST_AUDIT_ANNOTATIONS:
-        yield invalid(place, annotations, f"must not have more than {MOST_AUDIT_ANNOTATIONS} auditAnnotations")
+    if len(annotations) > MAX_AUDIT_ANNOTATIONS:
+        yield invalid(place, annotations, f"must not have more than {MAX_AUDIT_ANNOTATIONS} auditAnnotations")
     for spot, annotation in place.items(annotations):
         yield from _audit_annotation(annotation, name, spot, expressions)
 
@@ -119,8 +125,8 @@ def _audit_annotation(annotation: Obj, name: str, path: Path, expressions: "Poli
         yield invalid(path.child("key"), key, "requires metadata.name be non-empty")
     text = annotation.get("valueExpression") or ""
     place = path.child("valueExpression")
-    if len(text.strip().encode()) > LONGEST_VALUE_EXPRESSION:
-        yield required(place, f"must not exceed {LONGEST_VALUE_EXPRESSION} bytes in length")
+    if len(text.strip().encode()) > MAX_VALUE_EXPRESSION_BYTES:
+        yield required(place, f"must not exceed {MAX_VALUE_EXPRESSION_BYTES} bytes in length")
     else:
         yield from expressions.check("annotation", text, place, "valueExpression is not specified")
 
@@ -138,7 +144,7 @@ def _policies(name: str, column: str, *, mutating: bool) -> Kind:
         rules=replace(
             COMMON, parts=RULES, create=rule, update=rule, subresources={} if mutating else {"status": validate_status}
         ),
-        advice=old_names,
+        advice=reserved_name_warnings,
         columns=(NAME, column, "ParamKind|string||0|The kind of the policy's parameters.", AGE),
         row=row,
         first_status=None if mutating else {},
@@ -161,7 +167,7 @@ MUTATING_ADMISSION_POLICY = _policies(
 
 BINDING_PARTS: Mapping[str, Rule] = {
     **RULES,
-    "MutatingAdmissionPolicyBindingSpec": lambda spec, path: mutable(
+    "MutatingAdmissionPolicyBindingSpec": lambda spec, path: validate_mutating_operations(
         spec.get("matchResources") or {}, path.child("matchResources")
     ),
 }
@@ -171,7 +177,7 @@ def _kind(name: str) -> Kind:
     return Kind(
         f"admissionregistration.k8s.io/v1 {name.lower()}s {name} c all cat=api-extensions",
         rules=replace(COMMON, parts=BINDING_PARTS),
-        advice=old_names,
+        advice=reserved_name_warnings,
         columns=(
             NAME,
             "PolicyName|string||0|The policy that is bound.|spec.policyName",

@@ -6,26 +6,26 @@ from apimachinery import Obj
 from apimachinery.fields import Errors, Path, invalid, required
 from apimachinery.kind import Kind, Rules
 from kinds.authorization.reviews import NAMES
-from kinds.parts.cells import AGE, NAME
 from kinds.parts.formats import Rule
+from kinds.parts.table_cells import AGE, NAME
 from kinds.parts.webhooks import client, review_versions
 
 #: Names that end so belong to objects in files, which the apiserver reads at its start.
-FROM_FILES = ".static.k8s.io"
+STATIC_MANIFEST_SUFFIX = ".static.k8s.io"
 RESERVED = (
-    f'names ending with "{FROM_FILES}" are reserved for static manifest-based configurations and cannot be managed '
+    f'names ending with "{STATIC_MANIFEST_SUFFIX}" are reserved for static manifest-based configurations and cannot be managed '
     "via the API"
 )
 
 
-def reserved(obj: Obj) -> Errors:
+def validate_unreserved_name(obj: Obj) -> Errors:
     name = (obj.get("metadata") or {}).get("name") or ""
-    return [invalid(Path("metadata", "name"), name, RESERVED)] if name.endswith(FROM_FILES) else []
+    return [invalid(Path("metadata", "name"), name, RESERVED)] if name.endswith(STATIC_MANIFEST_SUFFIX) else []
 
 
-def old_names(obj: Obj, old: Obj | None) -> list[str]:
+def reserved_name_warnings(obj: Obj, old: Obj | None) -> list[str]:
     """Warns about an existing object whose name has since been reserved for static manifests."""
-    return [f"metadata.name: {RESERVED}"] if reserved(obj) else []
+    return [f"metadata.name: {RESERVED}"] if validate_unreserved_name(obj) else []
 
 
 def _hook(hook: Obj, path: Path) -> Errors:
@@ -38,9 +38,9 @@ def condition(one: Obj, path: Path, *, params: bool = False) -> Errors:
     if not text:
         return [required(path)]
     # Imported late: few configurations have conditions, and CEL is large.
-    from kinds.admissionregistration.expressions.composition import condition_complaint
+    from kinds.admissionregistration.expressions.composition import match_condition_error
 
-    wrong = condition_complaint(text, params=params)
+    wrong = match_condition_error(text, params=params)
     return [invalid(path, text, wrong)] if wrong else []
 
 
@@ -59,7 +59,9 @@ PARTS: Mapping[str, Rule] = {
     "WebhookClientConfig": client,
 }
 #: Policies and their bindings have these, too, with other parts.
-COMMON = Rules(parts=PARTS, create=reserved, create_on_update=False, meta_on_update=True, core_finalizers=False)
+COMMON = Rules(
+    parts=PARTS, create=validate_unreserved_name, create_on_update=False, meta_on_update=True, core_finalizers=False
+)
 
 
 def _resources(listed: list[str], path: Path) -> Errors:
@@ -90,7 +92,7 @@ def _resources(listed: list[str], path: Path) -> Errors:
 
 def warnings(obj: Obj, old: Obj | None) -> list[str]:
     """Warns about reserved names, and about rules that name review resources, which are excluded from admission."""
-    return old_names(obj, old) + [
+    return reserved_name_warnings(obj, old) + [
         f"{Path('webhooks').index(index).child('rules').index(number)}: {one} is excluded from admission webhooks; "
         "this rule will have no effect"
         for index, hook in enumerate(obj.get("webhooks") or ())

@@ -3,8 +3,8 @@
 from apimachinery import Obj, names
 from apimachinery.conditions import condition
 from apimachinery.fields import SPEC, Errors, Path, invalid, quote, required
-from apimachinery.kind import BY_AUTHORS, Kind, Rules
-from kinds.parts.cells import AGE, NAME, Cells
+from apimachinery.kind import USER_METADATA_FIELDS, Kind, Rules
+from kinds.parts.table_cells import AGE, NAME, Cells
 
 LOCAL = {"type": "Available", "status": "True", "reason": "Local", "message": "Local APIServices are always available"}
 
@@ -59,5 +59,5 @@ API_SERVICE = Kind(
     first_status={},
     needs_version=True,
     prepare_for_create=make_available,
-    kept_by_status=BY_AUTHORS,
+    kept_by_status=USER_METADATA_FIELDS,
 )

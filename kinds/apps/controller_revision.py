@@ -3,8 +3,8 @@
 from apimachinery import Obj
 from apimachinery.fields import Errors, Path, invalid, required
 from apimachinery.kind import Kind, Rules
-from kinds.parts.cells import AGE, NAME, NONE, Cells
 from kinds.parts.metadata import IMMUTABLE
+from kinds.parts.table_cells import AGE, NAME, NONE, Cells
 
 
 def validate(obj: Obj) -> Errors:

@@ -4,11 +4,11 @@ from apimachinery import Obj, errors
 from apimachinery.fields import Errors, Path, invalid, required
 from apimachinery.integers import int64
 from apimachinery.kind import Kind, Rules
-from kinds.parts import cells
-from kinds.parts.cells import AGE, NAME
+from kinds.parts import table_cells
 from kinds.parts.fields import same
-from kinds.podspec import advice, defaults
-from kinds.podspec.workloads import number, runs_for_ever, template
+from kinds.parts.table_cells import AGE, NAME
+from kinds.podspec import api_warnings, defaults
+from kinds.podspec.workloads import number, template, validate_long_running
 
 #: The annotation that replaced the field for the template's generation; every DaemonSet has it.
 TEMPLATE_GENERATION = "deprecated.daemonset.template.generation"
@@ -47,7 +47,7 @@ def without_template_generation(metadata: Obj) -> Obj:
 
 def validate(obj: Obj) -> Errors:
     spec = obj.get("spec") or {}
-    return [*template(spec, "daemonset", broken=None), *runs_for_ever(spec, "DaemonSet")]
+    return [*template(spec, "daemonset", broken=None), *validate_long_running(spec, "DaemonSet")]
 
 
 def _strategy(strategy: Obj, place: Path) -> Errors:
@@ -64,7 +64,7 @@ DAEMON_SET = Kind(
     "apps/v1 daemonsets DaemonSet n all short=ds cat=all status:status",
     defaults=default,
     rules=Rules(parts={"DaemonSetUpdateStrategy": _strategy}, create=validate),
-    advice=advice.template,
+    advice=api_warnings.template,
     columns=(
         NAME,
         "Desired|integer||0|DaemonSetStatus.desiredNumberScheduled|status.desiredNumberScheduled",
@@ -74,7 +74,7 @@ DAEMON_SET = Kind(
         "Available|integer||0|DaemonSetStatus.numberAvailable|status.numberAvailable",
         "Node Selector|string||0|PodSpec.nodeSelector|spec.template.spec.nodeSelector=<none>",
         AGE,
-        *cells.TEMPLATE,
+        *table_cells.TEMPLATE,
         "Selector|string||1|DaemonSetSpec.selector|?spec.selector=<none>",
     ),
     first_status={"currentNumberScheduled": 0, "numberMisscheduled": 0, "desiredNumberScheduled": 0, "numberReady": 0},

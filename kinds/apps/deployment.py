@@ -3,10 +3,10 @@
 from apimachinery import Obj
 from apimachinery.fields import Errors, Path, invalid
 from apimachinery.kind import Kind, Rules
-from kinds.parts import cells
-from kinds.parts.cells import AGE, NAME, TEMPLATE
-from kinds.podspec import advice, defaults
-from kinds.podspec.workloads import number, runs_for_ever, template
+from kinds.parts import table_cells
+from kinds.parts.table_cells import AGE, NAME, TEMPLATE
+from kinds.podspec import api_warnings, defaults
+from kinds.podspec.workloads import number, template, validate_long_running
 
 
 def validate(obj: Obj) -> Errors:
@@ -14,7 +14,7 @@ def validate(obj: Obj) -> Errors:
     messages for both.
     """
     spec = obj.get("spec") or {}
-    return [*template(spec, "deployment"), *runs_for_ever(spec, "ReplicaSet")]
+    return [*template(spec, "deployment"), *validate_long_running(spec, "ReplicaSet")]
 
 
 def _strategy(strategy: Obj, path: Path) -> Errors:
@@ -29,7 +29,7 @@ DEPLOYMENT = Kind(
     "apps/v1 deployments Deployment n all short=deploy cat=all scale:status:Scale:autoscaling/v1 status:status",
     defaults=lambda obj: defaults.template(obj["spec"]),
     rules=Rules(create=validate, parts={"DeploymentStrategy": _strategy}),
-    advice=advice.named_template,
+    advice=api_warnings.named_template,
     columns=(
         NAME,
         "Ready|string||0|How many pods are ready, of how many.",
@@ -39,7 +39,7 @@ DEPLOYMENT = Kind(
         *TEMPLATE,
         "Selector|string||1|DeploymentSpec.selector|?spec.selector",
     ),
-    row=cells.ready,
+    row=table_cells.ready,
     first_status={},
     generation=("spec",),
     # It copies its annotations to its ReplicaSets.
@@ -51,7 +51,7 @@ REPLICA_SET = Kind(
     "apps/v1 replicasets ReplicaSet n all short=rs cat=all scale:status:Scale:autoscaling/v1 status:status",
     defaults=lambda obj: defaults.template(obj["spec"]),
     rules=Rules(create=validate),
-    advice=advice.named_template,
+    advice=api_warnings.named_template,
     columns=(
         NAME,
         "Desired|integer||0|ReplicaSetSpec.replicas|spec.replicas",

@@ -3,14 +3,14 @@
 from apimachinery import Obj, names
 from apimachinery.fields import SPEC, Errors, Path, Warnings, forbidden, invalid
 from apimachinery.kind import Kind, Rules
-from kinds.parts import cells
-from kinds.parts.cells import AGE, NAME
+from kinds.parts import table_cells
 from kinds.parts.fields import same
 from kinds.parts.metadata import labels, valid_annotations
-from kinds.podspec import advice, defaults
-from kinds.podspec.claims import claim_spec
+from kinds.parts.table_cells import AGE, NAME
+from kinds.podspec import api_warnings, defaults
+from kinds.podspec.pvc_validation import claim_spec
 from kinds.podspec.validation import pod_annotations
-from kinds.podspec.workloads import TEMPLATE, number, runs_for_ever, template
+from kinds.podspec.workloads import TEMPLATE, number, template, validate_long_running
 
 _MUTABLE = (
     "replicas", "ordinals", "template", "updateStrategy", "revisionHistoryLimit",
@@ -30,7 +30,7 @@ def default(obj: Obj) -> None:
 
 def validate(obj: Obj) -> Errors:
     spec = obj.get("spec") or {}
-    return [*_template(spec), *runs_for_ever(spec, "StatefulSet")]
+    return [*_template(spec), *validate_long_running(spec, "StatefulSet")]
 
 
 def create(obj: Obj) -> Errors:
@@ -75,9 +75,9 @@ def validate_update(new: Obj, old: Obj) -> Errors:
 
 def warnings(obj: Obj, old: Obj | None) -> Warnings:
     spec = obj["spec"]
-    yield from advice.template(obj, old)
+    yield from api_warnings.template(obj, old)
     for place, claim in Path("spec", "volumeClaimTemplates").items(spec.get("volumeClaimTemplates")):
-        yield from advice.claim_spec(claim["spec"], place if old is None else place.child("Spec"))
+        yield from api_warnings.claim_spec(claim["spec"], place if old is None else place.child("Spec"))
     if (spec.get("revisionHistoryLimit") or 0) < 0:
         detail = "a negative value retains all historical revisions; a value >= 0 is recommended"
         yield f"spec.revisionHistoryLimit: {detail}"
@@ -94,8 +94,8 @@ STATEFUL_SET = Kind(
         create_on_update=False,
     ),
     advice=warnings,
-    columns=(NAME, "Ready|string||0|How many pods are ready, of how many.", AGE, *cells.TEMPLATE),
-    row=cells.ready,
+    columns=(NAME, "Ready|string||0|How many pods are ready, of how many.", AGE, *table_cells.TEMPLATE),
+    row=table_cells.ready,
     first_status={"replicas": 0, "availableReplicas": 0},
     generation=("spec",),
 )

@@ -8,10 +8,10 @@ from apimachinery.kind import Kind, Rules
 from kinds.batch import cron
 from kinds.batch.job import kind, validation
 from kinds.batch.job.validation import NAME
-from kinds.parts import cells
-from kinds.parts.cells import AGE
+from kinds.parts import table_cells
+from kinds.parts.table_cells import AGE
 from kinds.podspec import defaults
-from kinds.podspec.advice import is_changed, name
+from kinds.podspec.api_warnings import is_changed, name
 
 _ZONE_PART = re.compile(r"(?!-|\.\.?$)[A-Za-z._0-9+-]{1,14}", re.ASCII)
 
@@ -81,14 +81,14 @@ CRON_JOB = Kind(
     rules=Rules(create=validate, update=validate_spec, create_on_update=False, core_finalizers_in_status=False),
     advice=warnings,
     columns=(
-        cells.NAME,
+        table_cells.NAME,
         "Schedule|string||0|CronJobSpec.schedule|spec.schedule",
         "Timezone|string||0|CronJobSpec.timeZone|spec.timeZone=<none>",
         "Suspend|boolean||0|CronJobSpec.suspend|'spec.suspend=<unset>",
         "Active|integer||0|CronJobStatus.active|#status.active",
         "Last Schedule|string||0|CronJobStatus.lastScheduleTime|~status.lastScheduleTime=<none>",
         AGE,
-        *cells.template("spec.jobTemplate.spec.template"),
+        *table_cells.template("spec.jobTemplate.spec.template"),
         "Selector|string||1|JobSpec.selector|?spec.jobTemplate.spec.selector=<none>",
     ),
     first_status={},

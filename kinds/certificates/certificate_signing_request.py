@@ -11,20 +11,20 @@ from apimachinery.fields import SPEC, Errors, Path, duplicate, forbidden, invali
 from apimachinery.kind import Kind, Rules
 from apimachinery.selectable import in_spec
 from kinds.parts import ages
-from kinds.parts.cells import AGE, NAME, NONE, Cells
 from kinds.parts.fields import differences, same, take
+from kinds.parts.table_cells import AGE, NAME, NONE, Cells
 
 _BLOCK = re.compile(rb"-----BEGIN ([A-Z0-9 ]+)-----\r?\n(.*?)-----END \1-----", re.DOTALL)
 
 
-class Block(NamedTuple):
+class PemBlock(NamedTuple):
     kind: str
     has_headers: bool
     pem: bytes
 
 
-def blocks(text: bytes) -> list[Block]:
-    return [Block(m[1].decode(), b":" in m[2].split(b"\n", 1)[0], m[0]) for m in _BLOCK.finditer(text)]
+def pem_blocks(text: bytes) -> list[PemBlock]:
+    return [PemBlock(m[1].decode(), b":" in m[2].split(b"\n", 1)[0], m[0]) for m in _BLOCK.finditer(text)]
 
 
 CONDITIONS = Path("status", "conditions")
@@ -75,7 +75,7 @@ def _conditions_of(obj: Obj | None) -> list[Obj]:
     return ((obj or {}).get("status") or {}).get("conditions") or []
 
 
-def _judge(obj: Obj, old: Obj | None = None) -> Errors:
+def _validate(obj: Obj, old: Obj | None = None) -> Errors:
     spec = obj.get("spec") or {}
     if wrong := _bad_request(spec.get("request") or ""):
         yield invalid(SPEC.child("request"), spec.get("request") or None, wrong)
@@ -102,8 +102,8 @@ def _conditions(listed: list[Obj]) -> Errors:
         seen.add(kind)
 
 
-def _changed(new: Obj, old: Obj, *, certificate: bool = False, decisions: bool = False) -> Errors:
-    yield from _judge(new, old)
+def _validate_update(new: Obj, old: Obj, *, certificate: bool = False, decisions: bool = False) -> Errors:
+    yield from _validate(new, old)
     after, before = _conditions_of(new), _conditions_of(old)
     for kind in (*DECISIONS, "Failed"):
         if len(_of_type(after, kind)) < len(_of_type(before, kind)):
@@ -130,7 +130,7 @@ def _of_type(listed: list[Obj], kind: str) -> list[Obj]:
 
 def _bad_request(encoded: str) -> str:
     """Why the request is not a signed PKCS#10 request; "" if it is."""
-    found = blocks(base64.b64decode(encoded))
+    found = pem_blocks(base64.b64decode(encoded))
     if not found or found[0].kind != "CERTIFICATE REQUEST":
         return "PEM block type must be CERTIFICATE REQUEST"
     from cryptography import x509
@@ -144,7 +144,7 @@ def _bad_request(encoded: str) -> str:
 
 
 def _bad_certificate(encoded: str) -> str:
-    found = blocks(base64.b64decode(encoded))
+    found = pem_blocks(base64.b64decode(encoded))
     if not found:
         return "must contain at least one CERTIFICATE PEM block"
     from cryptography import x509
@@ -179,10 +179,13 @@ CERTIFICATE_SIGNING_REQUEST = Kind(
     rules=Rules(
         name=any_name,
         prefix=False,
-        create=_judge,
-        update=_changed,
+        create=_validate,
+        update=_validate_update,
         create_on_update=False,
-        subresources={"status": partial(_changed, certificate=True), "approval": partial(_changed, decisions=True)},
+        subresources={
+            "status": partial(_validate_update, certificate=True),
+            "approval": partial(_validate_update, decisions=True),
+        },
     ),
     columns=(
         NAME,

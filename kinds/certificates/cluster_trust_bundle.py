@@ -7,12 +7,12 @@ from apimachinery import Obj, names
 from apimachinery.fields import SPEC, Errors, invalid, too_long
 from apimachinery.kind import Kind, Rules
 from apimachinery.selectable import in_spec
-from kinds.certificates.certificate_signing_request import Block, any_name, blocks
-from kinds.parts.cells import NAME
+from kinds.certificates.certificate_signing_request import PemBlock, any_name, pem_blocks
 from kinds.parts.metadata import METADATA, immutable
 from kinds.parts.signers import signer_name
+from kinds.parts.table_cells import NAME
 
-MOST_BYTES = 1024 * 1024
+MAX_BUNDLE_BYTES = 1024 * 1024
 
 
 def validate(obj: Obj) -> Errors:
@@ -33,7 +33,7 @@ def _names(obj: Obj) -> Errors:
     meta, signer = obj.get("metadata") or {}, (obj.get("spec") or {}).get("signerName") or ""
     for field in ("generateName", "name"):
         given = meta.get(field) or ""
-        wrong = _name(names.masked(given) if field == "generateName" else given, signer) if given else []
+        wrong = _name(names.mask_trailing_dash(given) if field == "generateName" else given, signer) if given else []
         yield from [invalid(METADATA.child(field), given, text) for text in wrong]
     if signer:
         yield from signer_name(signer, SPEC.child("signerName"))
@@ -50,9 +50,9 @@ def _name(given: str, signer: str) -> list[str]:
 
 def _anchors(text: str) -> Errors:
     place = SPEC.child("trustBundle")
-    if len(text) > MOST_BYTES:
-        return [too_long(place, "", MOST_BYTES)]
-    found = blocks(text.encode())
+    if len(text) > MAX_BUNDLE_BYTES:
+        return [too_long(place, "", MAX_BUNDLE_BYTES)]
+    found = pem_blocks(text.encode())
     wrong = [f"entry {index} {problem}" for index, block in enumerate(found) if (problem := _problem(block))]
     if not found:
         wrong = ["at least one trust anchor must be provided"]
@@ -64,7 +64,7 @@ def _anchors(text: str) -> Errors:
     return [invalid(place, "<value omitted>", one) for one in wrong]
 
 
-def _problem(block: Block) -> str:
+def _problem(block: PemBlock) -> str:
     if block.kind != "CERTIFICATE":
         return f"has bad block type: {block.kind}"
     if block.has_headers:

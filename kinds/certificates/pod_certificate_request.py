@@ -12,25 +12,29 @@ from apimachinery import Obj, timestamps
 from apimachinery.fields import OMITTED, SPEC, STATUS, Errors, FieldError, invalid, not_supported, required, too_long
 from apimachinery.kind import RESET_BY_STATUS, Kind, Rules
 from apimachinery.selectable import in_spec
-from kinds.certificates.certificate_signing_request import blocks
-from kinds.parts.cells import NAME, Cells
+from kinds.certificates.certificate_signing_request import pem_blocks
 from kinds.parts.fields import same
 from kinds.parts.metadata import conditions
-from kinds.parts.signers import longest
+from kinds.parts.signers import max_expiration_seconds
+from kinds.parts.table_cells import NAME, Cells
 
 if TYPE_CHECKING:
     from cryptography import x509
 
-ANSWERS = ("Issued", "Denied", "Failed")
-MOST_REQUEST_BYTES, MOST_CHAIN_BYTES = 10 * 1024, 100 * 1024
+TERMINAL_CONDITIONS = ("Issued", "Denied", "Failed")
+MAX_REQUEST_BYTES, MAX_CHAIN_BYTES = 10 * 1024, 100 * 1024
 _CHAIN = STATUS.child("certificateChain")
 
 
 def validate(obj: Obj) -> Errors:
     spec = obj["spec"]
     signer, seconds = spec.get("signerName") or "", spec["maxExpirationSeconds"]
-    if not 3600 <= seconds <= longest(signer):
-        yield invalid(SPEC.child("maxExpirationSeconds"), seconds, f"must be in the range [3600, {longest(signer)}]")
+    if not 3600 <= seconds <= max_expiration_seconds(signer):
+        yield invalid(
+            SPEC.child("maxExpirationSeconds"),
+            seconds,
+            f"must be in the range [3600, {max_expiration_seconds(signer)}]",
+        )
     yield from _request(base64.b64decode(spec.get("stubPKCS10Request") or ""))
 
 
@@ -38,8 +42,8 @@ def _request(der: bytes) -> Errors:
     place = SPEC.child("stubPKCS10Request")
     if not der:
         return [required(place)]
-    if len(der) > MOST_REQUEST_BYTES:
-        return [too_long(place, "", MOST_REQUEST_BYTES)]
+    if len(der) > MAX_REQUEST_BYTES:
+        return [too_long(place, "", MAX_REQUEST_BYTES)]
     from cryptography import x509
     from cryptography.exceptions import UnsupportedAlgorithm
     from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
@@ -72,10 +76,10 @@ def validate_status(new: Obj, old: Obj) -> Errors:
     found: list[FieldError] = []
     for index, one in enumerate(listed):
         at, kind = place.child(f"[{index}]"), one.get("type") or ""
-        if kind not in ANSWERS:
-            found.append(not_supported(at.child("type"), kind, ANSWERS))
+        if kind not in TERMINAL_CONDITIONS:
+            found.append(not_supported(at.child("type"), kind, TERMINAL_CONDITIONS))
             continue
-        if any(other.get("type") in ANSWERS for other in listed[:index]):
+        if any(other.get("type") in TERMINAL_CONDITIONS for other in listed[:index]):
             detail = 'There may be at most one condition with type "Issued", "Denied", or "Failed"'
             found.append(invalid(at.child("type"), kind, detail))
         if one.get("status") != "True":
@@ -99,9 +103,9 @@ def _issued(status: Obj, spec: Obj) -> Errors:
     from cryptography import x509
 
     text = (status.get("certificateChain") or "").encode()
-    if len(text) > MOST_CHAIN_BYTES:
-        return [too_long(_CHAIN, "", MOST_CHAIN_BYTES)]
-    found = blocks(text)
+    if len(text) > MAX_CHAIN_BYTES:
+        return [too_long(_CHAIN, "", MAX_CHAIN_BYTES)]
+    found = pem_blocks(text)
     if not found:
         return [invalid(_CHAIN, OMITTED, "issued certificate chain must contain at least one certificate")]
     if any(block.kind != "CERTIFICATE" for block in found):

@@ -3,7 +3,7 @@
 from apimachinery import Obj
 from apimachinery.fields import SPEC, Errors, not_supported
 from apimachinery.kind import Kind, Rules
-from kinds.parts.cells import AGE, NAME
+from kinds.parts.table_cells import AGE, NAME
 
 
 def validate(obj: Obj) -> Errors:

@@ -2,7 +2,7 @@
 
 from apimachinery import Obj
 from apimachinery.kind import Kind
-from kinds.parts.cells import NAME, Cells
+from kinds.parts.table_cells import NAME, Cells
 
 
 def row(obj: Obj, now: float) -> Cells:

@@ -4,7 +4,7 @@ from apimachinery import Obj
 from apimachinery.fields import Errors, Path, Warnings, required
 from apimachinery.kind import Kind, Rules
 from kinds.parts.addresses import CONTROLLERS, address
-from kinds.parts.cells import AGE, NAME, NONE, Cells, first_few
+from kinds.parts.table_cells import AGE, NAME, NONE, Cells, first_few
 
 
 def _subset(subset: Obj, path: Path) -> Errors:

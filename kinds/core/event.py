@@ -11,8 +11,8 @@ from apimachinery.kind import Kind, Rules
 from apimachinery.selectable import Metadata, Selectable
 from kinds.core.namespace import standard_finalizers
 from kinds.parts import ages
-from kinds.parts.cells import Cells
 from kinds.parts.metadata import immutable, object_meta
+from kinds.parts.table_cells import Cells
 
 _SHORT = 128
 _NOTE = 1024

@@ -4,7 +4,7 @@ from apimachinery import Obj, names
 from apimachinery.fields import SPEC, Errors, Path, forbidden, invalid, once, required
 from apimachinery.kind import Kind, Rules
 from apimachinery.quantity import Quantity
-from kinds.parts.amounts import container_resource_name, may_overcommit, resource_name
+from kinds.parts.resource_validation import container_resource_name, may_overcommit, resource_name
 
 LIMIT_TYPES = frozenset({"Pod", "Container", "PersistentVolumeClaim"})
 ONE = Quantity.parse("1")

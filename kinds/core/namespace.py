@@ -6,9 +6,9 @@ from apimachinery import Obj, names
 from apimachinery.fields import Errors, Path, invalid
 from apimachinery.kind import Kind, Rules
 from apimachinery.selectable import in_status
-from kinds.parts.cells import AGE, NAME
 from kinds.parts.fields import take
 from kinds.parts.metadata import METADATA
+from kinds.parts.table_cells import AGE, NAME
 
 #: This label of every namespace contains its name, so that selectors can select namespaces by name.
 NAME_LABEL = "kubernetes.io/metadata.name"

@@ -7,16 +7,16 @@ from apimachinery import Obj, names
 from apimachinery.conditions import condition
 from apimachinery.fields import SPEC, STATUS, Errors, Path, Warnings, duplicate, forbidden, internal, invalid
 from apimachinery.kind import Kind, Rules
-from apimachinery.selectable import LEAVING, ZONE, in_spec
+from apimachinery.selectable import TO_BE_DELETED_TAINT, ZONE, in_spec
 from kinds.parts.addresses import network
-from kinds.parts.amounts import amount
-from kinds.parts.cells import AGE, NAME, NONE, Cells, parts
-from kinds.parts.field_rules import TypeRules
+from kinds.parts.field_rules import TypeValidator
 from kinds.parts.fields import mirror_first
 from kinds.parts.metadata import METADATA, POSITIVE
+from kinds.parts.resource_validation import amount
+from kinds.parts.table_cells import AGE, NAME, NONE, Cells, parts
 
 _FEATURE = re.compile(r"[A-Z][a-zA-Z0-9]*(/[a-zA-Z][a-zA-Z0-9]*)*", re.ASCII)
-_taint = TypeRules("core.v1.Taint")
+_taint = TypeValidator("core.v1.Taint")
 ROLE_PREFIX = "node-role.kubernetes.io/"
 
 
@@ -144,12 +144,12 @@ def _only(part: object, *keys: str) -> Obj:
     return {key: part[key] for key in keys if key in part} if isinstance(part, dict) else {}
 
 
-def _place(node: Obj) -> Obj:
+def _network_view(node: Obj) -> Obj:
     """What other nodes need of a Node. Another program may have stored any status or taints."""
     meta = _only(node["metadata"], "name", "creationTimestamp", "labels")
     spec, status = _only(node.get("spec"), "podCIDR", "podCIDRs", "taints"), _only(node.get("status"), "addresses")
     taints = spec["taints"] if isinstance(spec.get("taints"), list) else ()
-    spec["taints"] = [one for one in taints if isinstance(one, dict) and one.get("key") == LEAVING]
+    spec["taints"] = [one for one in taints if isinstance(one, dict) and one.get("key") == TO_BE_DELETED_TAINT]
     meta["labels"] = _only(meta.get("labels"), ZONE)
     return {"kind": "Node", "apiVersion": "v1", "metadata": meta, "spec": spec, "status": status}
 
@@ -174,5 +174,5 @@ NODE = Kind(
     row=row,
     finish=fill_allocatable,
     selectable=replace(in_spec(unschedulable=False), knows_namespace=False),
-    without_heartbeats=_place,
+    without_heartbeats=_network_view,
 )

@@ -6,16 +6,16 @@ import posixpath
 from apimachinery import Obj
 from apimachinery.fields import SPEC, Errors, Path, Warnings, forbidden, invalid, not_supported, required
 from apimachinery.kind import Kind, Rules
-from kinds.parts import cells, node_labels
-from kinds.parts.amounts import positive_amount
-from kinds.parts.cells import AGE, NAME, Cells
-from kinds.parts.field_rules import TypeRules
+from kinds.parts import node_labels, table_cells
+from kinds.parts.field_rules import TypeValidator
 from kinds.parts.fields import differences, same, take
 from kinds.parts.metadata import IMMUTABLE, immutable
-from kinds.podspec import advice, defaults, storage_systems
-from kinds.podspec.advice import OLD_VOLUMES
-from kinds.podspec.claims import access_modes
+from kinds.parts.resource_validation import positive_amount
+from kinds.parts.table_cells import AGE, NAME, Cells
+from kinds.podspec import api_warnings, defaults, in_tree_volumes
+from kinds.podspec.api_warnings import DEPRECATED_VOLUMES
 from kinds.podspec.placement import node_selector
+from kinds.podspec.pvc_validation import access_modes
 from kinds.podspec.volumes import MISSPELT, nfs
 
 CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
@@ -42,7 +42,7 @@ def create(volume: Obj, now: str) -> None:
     volume["status"]["lastPhaseTransitionTime"] = now
 
 
-def date_phase(volume: Obj, old: Obj, now: str) -> None:
+def set_phase_transition_time(volume: Obj, old: Obj, now: str) -> None:
     status, before = volume.setdefault("status", {}), old.get("status") or {}
     moment, known = status.get("lastPhaseTransitionTime"), before.get("lastPhaseTransitionTime")
     if status.get("phase") == before.get("phase"):
@@ -115,12 +115,12 @@ def _source(spec: Obj, path: Path) -> Errors:
 
 
 PARTS = {
-    **storage_systems.PARTS,
+    **in_tree_volumes.PARTS,
     "NFSVolumeSource": nfs,
     "NodeSelector": node_selector,
     "PersistentVolumeSpec": _specification,
 }
-_fields = TypeRules("core.v1.PersistentVolumeSpec", PARTS)
+_fields = TypeValidator("core.v1.PersistentVolumeSpec", PARTS)
 
 
 def validate_update(new: Obj, old: Obj) -> Errors:
@@ -140,20 +140,22 @@ def validate_update(new: Obj, old: Obj) -> Errors:
         yield forbidden(SPEC.child("volumeAttributesClassName"), "update from non-nil value to nil is forbidden")
 
 
-def old_annotations(obj: Obj, *old: tuple[str, str]) -> list[str]:
+def deprecated_annotation_warnings(obj: Obj, *old: tuple[str, str]) -> list[str]:
     table = obj["metadata"].get("annotations")
     return [f"metadata.annotations[{name}]: {detail}" for name, detail in old if name in table] if table else []
 
 
 def warnings(obj: Obj, old: Obj | None) -> Warnings:
     spec, path = obj["spec"], Path("spec")
-    yield from old_annotations(obj, OLD_CLASS, _OLD_OPTIONS)
+    yield from deprecated_annotation_warnings(obj, OLD_CLASS, _OLD_OPTIONS)
     if spec.get("persistentVolumeReclaimPolicy") == "Recycle":
         detail = "The Recycle reclaim policy is deprecated. Instead, the recommended approach is to use dynamic"
         yield f"spec.persistentVolumeReclaimPolicy: {detail} provisioning."
     yield from node_labels.required_terms(spec.get("nodeAffinity") or {}, "required", path.child("nodeAffinity"))
-    old = OLD_VOLUMES.keys() & spec.keys() - _UNMENTIONED
-    yield from [f"{path.child(advice.PLACES.get(kind, kind))}: {OLD_VOLUMES[kind]}" for kind in sorted(old)]
+    old = DEPRECATED_VOLUMES.keys() & spec.keys() - _UNMENTIONED
+    yield from [
+        f"{path.child(api_warnings.PLACES.get(kind, kind))}: {DEPRECATED_VOLUMES[kind]}" for kind in sorted(old)
+    ]
 
 
 def class_of(obj: Obj) -> str:
@@ -171,7 +173,7 @@ def row(obj: Obj, now: float) -> Cells:
     spec = obj.get("spec") or {}
     claim = spec.get("claimRef")
     shown = f"{claim.get('namespace') or ''}/{claim.get('name') or ''}" if claim is not None else ""
-    return [cells.access_modes(spec.get("accessModes")), phase(obj), shown, class_of(obj)]
+    return [table_cells.access_modes(spec.get("accessModes")), phase(obj), shown, class_of(obj)]
 
 
 PERSISTENT_VOLUME = Kind(
@@ -197,5 +199,5 @@ PERSISTENT_VOLUME = Kind(
     first_status={"phase": "Pending"},
     returned_when_deleted=True,
     prepare_for_create=create,
-    status_update=date_phase,
+    status_update=set_phase_transition_time,
 )

@@ -6,13 +6,13 @@ from apimachinery import Obj, names
 from apimachinery.fields import SPEC, Errors, FieldError, Path, forbidden, invalid, not_supported, required
 from apimachinery.kind import Kind, Rules
 from apimachinery.quantity import ZERO, Quantity
-from kinds.core.persistent_volume import CLASS_ANNOTATION, OLD_CLASS, class_of, old_annotations, phase
-from kinds.parts.amounts import is_native
-from kinds.parts.cells import AGE, NAME, Cells, access_modes
+from kinds.core.persistent_volume import CLASS_ANNOTATION, OLD_CLASS, class_of, deprecated_annotation_warnings, phase
 from kinds.parts.fields import differences, same
 from kinds.parts.metadata import IMMUTABLE, immutable
-from kinds.podspec import advice
-from kinds.podspec.claims import PARTS
+from kinds.parts.resource_validation import is_native
+from kinds.parts.table_cells import AGE, NAME, Cells, access_modes
+from kinds.podspec import api_warnings
+from kinds.podspec.pvc_validation import PARTS
 
 RESIZE_STATES = (
     "ControllerResizeInProgress", "ControllerResizeInfeasible", "NodeResizeInProgress", "NodeResizeInfeasible",
@@ -105,7 +105,7 @@ def _resource_key(name: str, path: Path) -> list[FieldError]:
 
 
 def warnings(obj: Obj, old: Obj | None) -> list[str]:
-    return old_annotations(obj, OLD_CLASS) + advice.claim_spec(obj["spec"], Path("spec"))
+    return deprecated_annotation_warnings(obj, OLD_CLASS) + api_warnings.claim_spec(obj["spec"], Path("spec"))
 
 
 def row(obj: Obj, now: float) -> Cells:

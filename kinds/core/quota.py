@@ -11,7 +11,7 @@ from apimachinery import Obj, timestamps
 from apimachinery.quantity import Quantity
 from kinds.podspec import resources
 from kinds.podspec.node_matching import pod_terms
-from kinds.podspec.resources import Amounts, add, amounts, limits, requests
+from kinds.podspec.resources import ResourceList, add, amounts, limits, requests
 
 ONE = Quantity.of(1)
 ZERO = Quantity.of(0)
@@ -29,12 +29,12 @@ _CLASS_DEVICES = ".deviceclass.resource.k8s.io/devices"
 #: The extended resource that stands for the devices of a class, before its name.
 _OF_CLASS = "requests.deviceclass.resource.kubernetes.io/"
 #: So many devices a request for all of them may get.
-MOST_DEVICES = 32
+MAX_DEVICES = 32
 _CLASS_CLAIMS = ".storageclass.storage.k8s.io/persistentvolumeclaims"
 _CLASS_STORAGE = ".storageclass.storage.k8s.io/requests.storage"
 
 
-class Around(NamedTuple):
+class ResourceClaimContext(NamedTuple):
     """The objects on which a ResourceClaim's quota usage depends.
 
     These are all DeviceClasses, and lookups of the namespace's pods (by name) and ResourceClaims. Only claims for
@@ -46,14 +46,14 @@ class Around(NamedTuple):
     claims: Callable[[], Iterable[Obj]] = tuple
 
 
-ALONE = Around()
+EMPTY_CONTEXT = ResourceClaimContext()
 
 
-def usage(group: str, plural: str, obj: Obj, now: float, around: Around = ALONE) -> Amounts:
+def usage(group: str, plural: str, obj: Obj, now: float, around: ResourceClaimContext = EMPTY_CONTEXT) -> ResourceList:
     """Returns an object's quota usage. Terminated pods count only towards `count/pods`; ResourceClaims
     need `around`.
     """
-    used: Amounts = {f"count/{plural}.{group}" if group else f"count/{plural}": ONE}
+    used: ResourceList = {f"count/{plural}.{group}" if group else f"count/{plural}": ONE}
     if (group, plural) == ("", "pods"):
         if _is_live(obj, now):
             add(used, _of_resources(requests(obj, use_status=True), limits(obj, use_status=True)))
@@ -101,12 +101,12 @@ def scopes(quota: Obj) -> list[Obj]:
     return named + list((spec.get("scopeSelector") or {}).get("matchExpressions") or ())
 
 
-def is_counted_alike(old: Obj, new: Obj) -> bool:
+def has_same_usage(old: Obj, new: Obj) -> bool:
     """Returns whether a PVC status change leaves its quota usage and matching scopes unchanged."""
     return _of_claim(old) == _of_claim(new) and _attributes_classes(old) == _attributes_classes(new)
 
 
-def unnamed(hard: Iterable[str], pod: Obj) -> str:
+def missing_resources(hard: Iterable[str], pod: Obj) -> str:
     """Lists the requests and limits that the quota requires but containers omit, as `cpu for: a,b`; "" if none."""
     spec = pod.get("spec") or {}
     if any((spec.get("resources") or {}).get(key) for key in ("requests", "limits")):
@@ -120,8 +120,8 @@ def unnamed(hard: Iterable[str], pod: Obj) -> str:
     return "; ".join(f"{name} for: {','.join(sorted(names))}" for name, names in sorted(missing.items()))
 
 
-def _of_resources(wanted: Amounts, bounds: Amounts) -> Amounts:
-    used: Amounts = {"pods": ONE}
+def _of_resources(wanted: ResourceList, bounds: ResourceList) -> ResourceList:
+    used: ResourceList = {"pods": ONE}
     for name, amount in wanted.items():
         if name in COMPUTE or name.startswith("hugepages-"):
             used[name] = used[f"requests.{name}"] = amount
@@ -130,7 +130,7 @@ def _of_resources(wanted: Amounts, bounds: Amounts) -> Amounts:
     return used | {f"limits.{name}": bounds[name] for name in COMPUTE if name in bounds}
 
 
-def _of_service(service: Obj) -> Amounts:
+def _of_service(service: Obj) -> ResourceList:
     spec = service.get("spec") or {}
     is_balancer = spec.get("type") == "LoadBalancer"
     ports = (spec.get("ports") or ()) if is_balancer or spec.get("type") == "NodePort" else ()
@@ -140,13 +140,13 @@ def _of_service(service: Obj) -> Amounts:
     return {"services": ONE, "services.nodeports": Quantity.of(len(ports)), "services.loadbalancers": balancers}
 
 
-def _of_claim(claim: Obj) -> Amounts:
+def _of_claim(claim: Obj) -> ResourceList:
     spec = claim.get("spec") or {}
-    used: Amounts = {"persistentvolumeclaims": ONE}
+    used: ResourceList = {"persistentvolumeclaims": ONE}
     annotations = (claim.get("metadata") or {}).get("annotations") or {}
     storage_class = annotations.get("volume.beta.kubernetes.io/storage-class") or spec.get("storageClassName") or ""
     sizes = amounts((spec.get("resources") or {}).get("requests"))
-    resources.larger(sizes, amounts((claim.get("status") or {}).get("allocatedResources")))
+    resources.merge_max(sizes, amounts((claim.get("status") or {}).get("allocatedResources")))
     size = sizes.get("storage", ZERO)
     used["requests.storage"] = storage = Quantity.of(size.value(), size.format)  # whole bytes, which 1.1Gi is not
     if storage_class:
@@ -154,14 +154,14 @@ def _of_claim(claim: Obj) -> Amounts:
     return used
 
 
-def _of_device_claim(claim: Obj, now: float, around: Around) -> Amounts:
+def _of_device_claim(claim: Obj, now: float, around: ResourceClaimContext) -> ResourceList:
     """The devices by class, and by the extended resources that stand for it. Alternatives count as the largest one."""
-    used: Amounts = {}
+    used: ResourceList = {}
     resources = {one["metadata"]["name"]: one["spec"].get("extendedResourceName") for one in around.classes}
     for request in ((claim.get("spec") or {}).get("devices") or {}).get("requests") or ():
-        most: Amounts = {}
+        most: ResourceList = {}
         for one in request.get("firstAvailable") or filter(None, [request.get("exactly")]):
-            count = Quantity.of(MOST_DEVICES if one.get("allocationMode") == "All" else one.get("count", 1))
+            count = Quantity.of(MAX_DEVICES if one.get("allocationMode") == "All" else one.get("count", 1))
             most[one["deviceClassName"]] = max(count, most.get(one["deviceClassName"], ZERO))
         add(used, most)
     counted = _of_its_pod(claim, now, around)
@@ -172,24 +172,24 @@ def _of_device_claim(claim: Obj, now: float, around: Around) -> Amounts:
     return by_class | {name: count for name, count in left.items() if count > ZERO}
 
 
-def _of_its_pod(claim: Obj, now: float, around: Around) -> Amounts:
+def _of_its_pod(claim: Obj, now: float, around: ResourceClaimContext) -> ResourceList:
     """The usage of the pod for whose extended resources the scheduler has made the claim: it counts them already.
 
     Nobody saves quota with a claim that only looks like one: the pod names the claim, or had no such claim before.
     """
-    owner = served_pod(claim)
+    owner = owner_pod(claim)
     pod = around.pod(owner["name"]) if owner else None
     if pod is None or pod["metadata"]["uid"] != owner["uid"]:
         return {}
     own = claim["metadata"]["name"]
     named = ((pod.get("status") or {}).get("extendedResourceClaimStatus") or {}).get("resourceClaimName")
     if not named:
-        candidates = [one["metadata"] for one in around.claims() if served_pod(one) == owner]
+        candidates = [one["metadata"] for one in around.claims() if owner_pod(one) == owner]
         named = min(((one["creationTimestamp"], one["name"]) for one in candidates), default=("", own))[1]
     return usage("", "pods", pod, now) if named == own else {}
 
 
-def served_pod(claim: Obj) -> Obj:
+def owner_pod(claim: Obj) -> Obj:
     """Returns the pod owner reference of a ResourceClaim for extended resources; empty for other claims."""
     metadata = claim["metadata"]
     if (metadata.get("annotations") or {}).get("resource.kubernetes.io/extended-resource-claim") != "true":

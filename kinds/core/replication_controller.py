@@ -4,11 +4,11 @@ from apimachinery import Obj
 from apimachinery.fields import Errors, Path, invalid, required
 from apimachinery.kind import Kind, Rules
 from apimachinery.selectable import in_status
-from kinds.parts import cells
-from kinds.parts.cells import AGE, NAME
-from kinds.podspec import advice, defaults
+from kinds.parts import table_cells
+from kinds.parts.table_cells import AGE, NAME
+from kinds.podspec import api_warnings, defaults
 from kinds.podspec.validation import pod_template
-from kinds.podspec.workloads import TEMPLATE, runs_for_ever
+from kinds.podspec.workloads import TEMPLATE, validate_long_running
 
 
 def controller_default(obj: Obj) -> None:
@@ -35,7 +35,7 @@ def controller_validate(obj: Obj) -> Errors:
         place = TEMPLATE.child("metadata", "labels")
         yield invalid(place, table or None, "`selector` does not match template `labels`")
     yield from pod_template(pod, TEMPLATE)
-    yield from runs_for_ever(spec, "ReplicationController")
+    yield from validate_long_running(spec, "ReplicationController")
 
 
 REPLICATION_CONTROLLER = Kind(
@@ -43,14 +43,14 @@ REPLICATION_CONTROLLER = Kind(
     "scale:status:Scale:autoscaling/v1 status:status key=controllers",
     defaults=controller_default,
     rules=Rules(create=controller_validate, prefix=False),
-    advice=advice.named_template,
+    advice=api_warnings.named_template,
     columns=(
         NAME,
         "Desired|integer||0|ReplicationControllerSpec.replicas|spec.replicas",
         "Current|integer||0|ReplicationControllerStatus.replicas|status.replicas",
         "Ready|integer||0|ReplicationControllerStatus.readyReplicas|status.readyReplicas",
         AGE,
-        *cells.TEMPLATE,
+        *table_cells.TEMPLATE,
         "Selector|string||1|ReplicationControllerSpec.selector|spec.selector=<none>",
     ),
     first_status={"replicas": 0},
@@ -63,7 +63,7 @@ POD_TEMPLATE = Kind(
     "v1 podtemplates PodTemplate n all",
     defaults=defaults.template,
     rules=Rules(create=lambda obj: pod_template(obj.get("template") or {}, Path("template"))),
-    advice=lambda obj, old: advice.template({**obj, "spec": obj}, old, Path("template")),
+    advice=lambda obj, old: api_warnings.template({**obj, "spec": obj}, old, Path("template")),
     columns=(
         NAME,
         "Containers|string||0|Names of the containers in the template.|template.spec.containers.name",

@@ -4,9 +4,9 @@ from apimachinery import Obj
 from apimachinery.fields import SPEC, Errors, Path, Warnings, invalid, required
 from apimachinery.kind import Kind, Rules
 from apimachinery.quantity import Quantity
-from kinds.parts.amounts import QUOTA
-from kinds.parts.cells import AGE, NAME, Cells, parts, quantity
 from kinds.parts.metadata import IMMUTABLE
+from kinds.parts.resource_validation import QUOTA
+from kinds.parts.table_cells import AGE, NAME, Cells, parts, quantity
 
 SCOPES = frozenset(
     {

@@ -10,9 +10,9 @@ from apimachinery import Obj, names
 from apimachinery.fields import Errors, Path, forbidden, invalid, required, too_long
 from apimachinery.kind import Kind, Rules
 from apimachinery.selectable import Metadata, Selectable
-from kinds.parts.cells import AGE, NAME
 from kinds.parts.fields import same, take
 from kinds.parts.metadata import immutable
+from kinds.parts.table_cells import AGE, NAME
 
 LIMIT = 1024 * 1024
 REDACTED = "<secret contents redacted>"
@@ -88,7 +88,7 @@ def warnings(obj: Obj, old: Obj | None) -> list[str]:
         return []
     from cryptography import x509
 
-    from component_base.foreign_keys import load_key
+    from component_base.private_keys import load_key
 
     certificate, key = (base64.b64decode((obj.get("data") or {}).get(name) or "") for name in ("tls.crt", "tls.key"))
     try:

@@ -2,7 +2,7 @@
 
 from apimachinery import Obj
 from apimachinery.kind import Kind, Rules
-from kinds.parts.cells import AGE, NAME
+from kinds.parts.table_cells import AGE, NAME
 
 _MOUNTABLE = "kubernetes.io/enforce-mountable-secrets"
 

@@ -7,7 +7,7 @@ from apimachinery import names
 from apimachinery.decode import decode_metadata
 from apimachinery.fields import Errors, Path, duplicate, invalid, required
 from apimachinery.gvk import split_api_version
-from apimachinery.schema.nodes import DecodeError, Findings
+from apimachinery.schema.nodes import DecodeError, DecodeReport
 from kinds.custom.schema import Schema
 from kinds.custom.validate import sorted_json
 from kinds.parts.metadata import object_meta
@@ -80,7 +80,7 @@ def _resource(value: dict[str, Any], path: Path) -> Errors:
                 yield invalid(place, text, str(error))
     metadata, place = value.get("metadata") or {}, path.child("metadata")
     try:  # a webhook may have written it
-        metadata = decode_metadata(metadata, None, Findings())
+        metadata = decode_metadata(metadata, None, DecodeReport())
     except DecodeError as error:
         yield invalid(place, metadata, str(error))
     else:

@@ -6,14 +6,14 @@ from typing import Any
 
 from apimachinery.decode import decode_metadata
 from apimachinery.fields import to_json
-from apimachinery.schema.nodes import DecodeError, Findings, Place, render
+from apimachinery.schema.nodes import DecodeError, DecodeReport, LinkedPath, render
 from kinds.custom.schema import META_FIELDS, Schema, copied
 
 #: Larger integers do not fit into 64 bits, and could not be encoded.
 _LONGEST = 1 << 63
 
 
-def pruned(value: Any, schema: Schema | None, findings: Findings | None, root: bool = False) -> Any:
+def pruned(value: Any, schema: Schema | None, findings: DecodeReport | None, root: bool = False) -> Any:
     """Returns a copy without unknown fields, whose paths go to `findings`, and without non-nullable nulls.
 
     In a server-side apply a null means that the field must be absent, so it stays, and validation rejects it.
@@ -32,9 +32,11 @@ class _Walk:
     def __init__(self, keeps_nulls: bool, is_stored: bool) -> None:
         self._keeps_nulls, self._is_stored = keeps_nulls, is_stored
         self.unknown: list[str] = []
-        self.nested = Findings()
+        self.nested = DecodeReport()
 
-    def value(self, value: Any, schema: Schema | None, place: Place, resource: bool = False, free: bool = False) -> Any:
+    def value(
+        self, value: Any, schema: Schema | None, place: LinkedPath, resource: bool = False, free: bool = False
+    ) -> Any:
         """`free`: the value is an item of a list that keeps unknown fields, so it keeps them, too."""
         kind = type(value)
         if kind is not dict and kind is not list:
@@ -49,7 +51,7 @@ class _Walk:
             return self._kept(value, place)
         return [self.value(item, items, (place, index), free=free) for index, item in enumerate(value)]
 
-    def _kept(self, value: Any, place: Place) -> Any:
+    def _kept(self, value: Any, place: LinkedPath) -> Any:
         """A copy of a value without a schema."""
         kind = type(value)
         if kind is dict:
@@ -59,7 +61,7 @@ class _Walk:
         return _number(value, place) if kind is float or kind is int else value
 
     def _object(
-        self, value: dict[str, Any], schema: Schema | None, place: Place, resource: bool, free: bool
+        self, value: dict[str, Any], schema: Schema | None, place: LinkedPath, resource: bool, free: bool
     ) -> dict[str, Any]:
         result: dict[str, Any] = {}
         for name, item in value.items():
@@ -87,7 +89,7 @@ class _Walk:
                 self.unknown.append(render((place, name)))
         return result
 
-    def _meta(self, name: str, item: Any, place: Place) -> Any:
+    def _meta(self, name: str, item: Any, place: LinkedPath) -> Any:
         if place is None:  # the object's own metadata, which is decoded elsewhere
             return item
         if name != "metadata":
@@ -102,7 +104,7 @@ class _Walk:
             raise DecodeError(f"{here}: Invalid value: {to_json(item, in_order=True)}: {wrong}") from None
 
 
-def _number(value: float, place: Place) -> float:
+def _number(value: float, place: LinkedPath) -> float:
     """Numbers have 64 bits: larger integers lose precision, and infinite values are refused.
 
     2.0 becomes 2, since clients decode it to an integer.
@@ -140,7 +142,7 @@ def fill(value: Any, schema: Schema | None) -> None:
 def prune_defaults(schema: Schema) -> None:
     """Removes fields from defaults that pruning would remove from an object, which leaves metadata as it is."""
     if schema.has_default:
-        schema.default = pruned(schema.default, schema, Findings())
+        schema.default = pruned(schema.default, schema, DecodeReport())
     metadata = schema.properties.get("metadata") if schema.embedded else None
     for one in schema.below():
         if one is not metadata:

@@ -40,7 +40,7 @@ class Schema:
         self.list_keys: tuple[str, ...] = tuple(raw.get(LIST_KEYS) or ())
         self.map_type: str = raw.get(MAP_TYPE) or ""
         self.rules: tuple[Obj, ...] = tuple(raw.get(RULES) or ())
-        #: For `rules/walk.py`, which keeps the compiled rules here as long as the schema lives.
+        #: For `rules/evaluate.py`, which keeps the compiled rules here as long as the schema lives.
         self.compiled: Any = None
         self._limits(raw)
         self.properties = {name: Schema(one) for name, one in (raw.get("properties") or {}).items()} or NOTHING

@@ -1,6 +1,6 @@
 """The types for server-side apply: which lists are merged item by item, and which parts are atomic."""
 
-from apimachinery.patch.granular import DEDUCED
+from apimachinery.patch.structured_merge import DEDUCED
 from apimachinery.schema.build import object_meta
 from apimachinery.schema.nodes import (
     AnyNode,

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
-from apimachinery.alike import same
+from apimachinery.content_cache import same
 from apimachinery.fields import (
     ErrorKind,
     FieldError,

@@ -6,13 +6,13 @@ from typing import Any
 
 from apimachinery import Obj, names
 from apimachinery.fields import ErrorKind, Errors, FieldError, Path, invalid, quote
-from apimachinery.kind import BY_AUTHORS, EVERY_FIELD, Kind, Rules
+from apimachinery.kind import EVERY_FIELD, USER_METADATA_FIELDS, Kind, Rules
 from apimachinery.resources import Convert, ResourceInfo
 from apimachinery.scale_paths import ScalePaths
-from apimachinery.schema.nodes import Field, Findings
+from apimachinery.schema.nodes import DecodeReport, Field
 from kinds.custom import lists, types
 from kinds.custom.prune import fill, prune_defaults, pruned
-from kinds.custom.rules import walk
+from kinds.custom.rules import evaluate
 from kinds.custom.schema import Schema, copied
 from kinds.custom.validate import ABSENT, validate
 
@@ -87,7 +87,7 @@ class CustomVersion:
 
     # -- Objects on their way in and out
 
-    def prune(self, obj: Obj, findings: Findings | None = None) -> Obj:
+    def prune(self, obj: Obj, findings: DecodeReport | None = None) -> Obj:
         """A copy without unknown fields, which are added to `findings`. Raises DecodeError; see `pruned`."""
         if self.keep_unknown:
             return obj
@@ -125,7 +125,7 @@ class CustomVersion:
             generation=EVERY_FIELD,
             prepare_for_create=self._begin,
             status_update=lambda obj, old, now: self._default_status(obj),
-            kept_by_status=BY_AUTHORS,
+            kept_by_status=USER_METADATA_FIELDS,
             rules=Rules(
                 create=self.judge,
                 update=self.judge,
@@ -175,7 +175,7 @@ class CustomVersion:
             return found
         if any(error.kind in _BLOCKING for error in found):
             return [*found, invalid(Path(), None, _BLOCKED)]
-        return [*found, *walk.walk(schema, obj, old, Path())]
+        return [*found, *evaluate.walk(schema, obj, old, Path())]
 
     def warnings(self, obj: Obj, old: Obj | None) -> list[str]:
         """Warnings about an object: new finalizers whose names have no domain."""

@@ -4,8 +4,8 @@ from apimachinery import Obj, names
 from apimachinery.fields import Errors, Path, Warnings, invalid, required
 from apimachinery.kind import Kind, Rules
 from kinds.parts.addresses import CONTROLLERS, address, endpoint_address
-from kinds.parts.cells import AGE, NAME, Cells, first_few
 from kinds.parts.fields import same
+from kinds.parts.table_cells import AGE, NAME, Cells, first_few
 
 _HOSTNAME = "kubernetes.io/hostname"
 

@@ -10,7 +10,7 @@ from apimachinery import Obj, names
 from apimachinery.conditions import condition
 from apimachinery.fields import Errors, Path, forbidden, invalid, not_supported
 from apimachinery.kind import ALL_METADATA, Kind, Rules
-from kinds.parts.cells import AGE, NAME, Cells, name
+from kinds.parts.table_cells import AGE, NAME, Cells, name
 
 #: Every request must match something, so these two are in force even if their objects were deleted.
 MANDATORY = ("exempt", "catch-all")

@@ -4,8 +4,8 @@ from apimachinery import Obj, names
 from apimachinery.fields import Errors, Path, invalid
 from apimachinery.kind import Kind, Rules
 from kinds.parts.addresses import balancer_addresses, load_balancer_status
-from kinds.parts.cells import AGE, MARKED_NAME, NAME, NONE, Cells, marked_name
-from kinds.parts.field_rules import TypeRules
+from kinds.parts.field_rules import TypeValidator
+from kinds.parts.table_cells import AGE, MARKED_NAME, NAME, NONE, Cells, marked_name
 
 CLASS_ANNOTATION = "kubernetes.io/ingress.class"
 
@@ -45,7 +45,7 @@ def _backend(backend: Obj, path: Path) -> Errors:
 
 
 #: The type is shared with others, which have other rules.
-_reference = TypeRules("networking.v1.IngressClassParametersReference")
+_reference = TypeValidator("networking.v1.IngressClassParametersReference")
 PARTS = {"HTTPIngressPath": _path, "IngressBackend": _backend, "IngressRule": _rule}
 
 

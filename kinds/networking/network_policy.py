@@ -5,7 +5,7 @@ from apimachinery.fields import SPEC, Errors, Path, Warnings, invalid, not_suppo
 from apimachinery.kind import Kind, Rules
 from kinds.networking.service_ranges import contains, networks
 from kinds.parts import addresses
-from kinds.parts.cells import AGE, NAME
+from kinds.parts.table_cells import AGE, NAME
 
 
 def _port(port: Obj, path: Path) -> Errors:

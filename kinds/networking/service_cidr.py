@@ -5,8 +5,8 @@ from apimachinery.fields import SPEC, Errors, invalid, required
 from apimachinery.kind import RESET_BY_STATUS, Kind, Rules
 from kinds.networking.service_ranges import networks
 from kinds.parts import ages
-from kinds.parts.cells import AGE, NAME, NONE, Cells
 from kinds.parts.metadata import IMMUTABLE
+from kinds.parts.table_cells import AGE, NAME, NONE, Cells
 
 
 def validate(obj: Obj) -> Errors:

@@ -4,9 +4,9 @@ from apimachinery import Obj
 from apimachinery.fields import Errors, Path, duplicate
 from apimachinery.kind import Kind, Rules
 from kinds.parts import node_labels
-from kinds.parts.amounts import requirements
-from kinds.parts.cells import AGE, NAME
-from kinds.parts.fields import repeats
+from kinds.parts.fields import duplicate_indexes
+from kinds.parts.resource_validation import requirements
+from kinds.parts.table_cells import AGE, NAME
 from kinds.podspec import placement
 
 #: Two tolerations that only differ in their time are the same.
@@ -15,7 +15,7 @@ _TOLERATED = ("key", "operator", "value", "effect")
 
 def _scheduling(scheduling: Obj, path: Path) -> Errors:
     listed = scheduling.get("tolerations") or []
-    again = repeats(tuple(one.get(field) or "" for field in _TOLERATED) for one in listed)
+    again = duplicate_indexes(tuple(one.get(field) or "" for field in _TOLERATED) for one in listed)
     return [duplicate(path.child("tolerations").index(index), listed[index]) for index in sorted(again)]
 
 
@@ -29,9 +29,9 @@ PARTS = {
 def warnings(obj: Obj, old: Obj | None) -> list[str]:
     chosen = (obj.get("scheduling") or {}).get("nodeSelector") or ()
     return [
-        f"scheduling.nodeSelector: {node_labels.OLD_LABELS[label]}"
+        f"scheduling.nodeSelector: {node_labels.DEPRECATED_LABELS[label]}"
         for label in chosen
-        if label in node_labels.OLD_LABELS
+        if label in node_labels.DEPRECATED_LABELS
     ]
 
 

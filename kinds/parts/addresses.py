@@ -4,7 +4,7 @@ import ipaddress
 
 from apimachinery import Obj, names
 from apimachinery.fields import STATUS, Errors, Path, forbidden, invalid, not_supported, quote, required
-from component_base.short_texts import cached_if_short
+from component_base.string_cache import cached_if_short
 
 
 def address(text: str, path: Path) -> list[str]:

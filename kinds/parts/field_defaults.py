@@ -16,9 +16,9 @@ from pathlib import Path
 from typing import Any
 
 from apimachinery import Obj
-from apimachinery.schema import ListNode, MapNode, ObjectNode, SchemaNode, facts
+from apimachinery.schema import ListNode, MapNode, ObjectNode, SchemaNode, field_tags
 from apimachinery.schema.nodes import QuantityNode
-from kinds.parts.conditions import condition, is_pointer
+from kinds.parts.field_predicates import condition, is_pointer
 from kinds.parts.quantities import round_amounts
 
 Fill = Callable[[Any], None]
@@ -52,7 +52,7 @@ def of_type(node: SchemaNode | None, around: tuple[SchemaNode, ...] = ()) -> Fil
         return None if inner is None else lambda value: _each(inner, value)
     if not isinstance(node, ObjectNode) or node in around or node.go_name == "PodSpec":
         return None
-    known = facts.by_name(node.name)
+    known = field_tags.by_name(node.name)
     missing = [
         (name.split("."), test and condition(node, test), value, is_pointer(node, name.split(".")))
         for name, test, value in _lines().get(node.name.removeprefix("io.k8s.api."), ())

@@ -45,7 +45,7 @@ from typing import Any, Final
 import orjson
 
 from apimachinery import Obj
-from apimachinery.alike import Remembered, content
+from apimachinery.content_cache import ContentCache, content
 from apimachinery.fields import (
     OMITTED,
     Errors,
@@ -59,9 +59,9 @@ from apimachinery.fields import (
     too_long,
     too_many,
 )
-from apimachinery.schema import ListNode, MapNode, ObjectNode, SchemaNode, definitions, facts, types
+from apimachinery.schema import ListNode, MapNode, ObjectNode, SchemaNode, definitions, field_tags, types
 from apimachinery.schema.nodes import AnyNode
-from kinds.parts.conditions import condition, is_set, reader
+from kinds.parts.field_predicates import condition, is_set, reader
 from kinds.parts.fields import same
 from kinds.parts.formats import FORMATS, Rule
 from kinds.parts.metadata import IMMUTABLE
@@ -79,7 +79,7 @@ _WORD = re.compile(r'([a-zA-Z:]+)(?:=([^\s"]+))?(?: ("(?:\\.|[^"\\])*"))?')
 _IF = re.compile(rf"if\(([^)]*)\):{_WORD.pattern}")
 
 
-class _Nowhere(Path):
+class _NullPath(Path):
     """Saves the time for paths that nobody reads."""
 
     __slots__ = ()
@@ -97,10 +97,10 @@ class _Nowhere(Path):
         return zip(repeat(self), listed.values() if isinstance(listed, dict) else listed or ())
 
 
-NOWHERE = _Nowhere()
+NULL_PATH = _NullPath()
 
 
-class TypeRules:
+class TypeValidator:
     """Validates a value by the declarative rules of its API type and of all nested types.
 
     `parts` maps short type names to handwritten validators, which run after the declarative rules.
@@ -112,7 +112,7 @@ class TypeRules:
         """
         self._node = node
         self._parts = parts or {}
-        self._valid: Remembered[bool] | None = Remembered() if repeats else None
+        self._valid: ContentCache[bool] | None = ContentCache() if repeats else None
 
     def __call__(self, value: Any, path: Path, old: Any = NEW) -> list[FieldError]:
         """Returns the errors in a value. Fields that equal those of the stored value `old` are not revalidated."""
@@ -120,7 +120,7 @@ class TypeRules:
         if self._check is None or (valid and valid.get(text := content(value))):
             return []
         # Most values are valid: the places of errors are only worked out if there are any.
-        if self._check(value, old, NOWHERE):
+        if self._check(value, old, NULL_PATH):
             return self._check(value, old, path)
         if valid and text:
             valid.keep(text, True)
@@ -172,7 +172,7 @@ def _struct(node: ObjectNode, parts: Parts, around: tuple[SchemaNode, ...]) -> C
             if may_lack and (name not in value or value[name] is None):
                 continue
             if old is NEW:
-                found += check(value.get(name), NEW, path if path is NOWHERE else path.child(name))
+                found += check(value.get(name), NEW, path if path is NULL_PATH else path.child(name))
             elif not same(now := value.get(name), before := (old or {}).get(name)):
                 found += check(now, before, path.child(name))
         for rule in rules:
@@ -241,7 +241,7 @@ def _field(
     owner: ObjectNode, name: str, line: str, parts: Parts, around: tuple[SchemaNode, ...]
 ) -> tuple[Check, bool] | None:
     """The rules of a field, and whether an absent one is always valid."""
-    node, fact = owner.fields[name].node, facts.by_name(owner.name).get(name)
+    node, fact = owner.fields[name].node, field_tags.by_name(owner.name).get(name)
     words = {word: (argument, json.loads(text or '""')) for word, argument, text in _WORD.findall(line)}
     missing, final = words.pop("required", None), words.pop("final", None)
     fixed = words.pop("immutable", None) or final

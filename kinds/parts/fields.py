@@ -42,7 +42,7 @@ def mirror_first(holder: Obj, single: str, several: str, key: str = "") -> None:
         holder[single] = first
 
 
-def repeats(items: Iterable[Hashable]) -> set[int]:
+def duplicate_indexes(items: Iterable[Hashable]) -> set[int]:
     """Returns the indexes of items that duplicate an earlier item."""
     first: dict[Hashable, int] = {}
     return {index for index, item in enumerate(items) if first.setdefault(item, index) != index}

@@ -7,16 +7,8 @@ from typing import Any
 
 from apimachinery import Obj, names
 from apimachinery.fields import Errors, Path, invalid, required, too_long
-from apimachinery.integers import natural
+from apimachinery.integers import parse_unsigned
 from kinds.parts.addresses import endpoint_address
-from kinds.parts.amounts import (
-    amount,
-    container_resource_name,
-    is_extended,
-    non_negative_amount,
-    positive_amount,
-    quota_resource_name,
-)
 from kinds.parts.metadata import (
     conditions,
     domain_path,
@@ -26,6 +18,14 @@ from kinds.parts.metadata import (
     non_negative,
     template_meta,
     valid_annotations,
+)
+from kinds.parts.resource_validation import (
+    amount,
+    container_resource_name,
+    is_extended,
+    non_negative_amount,
+    positive_amount,
+    quota_resource_name,
 )
 from kinds.parts.signers import signer_name, user_annotations
 
@@ -78,7 +78,7 @@ def _count_or_percent(value: int | str, path: Path) -> Errors:
 
 def _at_most_all(value: int | str, path: Path) -> Errors:
     yield from _count_or_percent(value, path)
-    if isinstance(value, str) and value.endswith("%") and (natural(value[:-1]) or 0) > 100:
+    if isinstance(value, str) and value.endswith("%") and (parse_unsigned(value[:-1]) or 0) > 100:
         yield invalid(path, value, "must not be greater than 100%")
 
 
@@ -99,13 +99,13 @@ def unreserved_path(value: str, path: Path) -> Errors:
         yield invalid(path, value, "must not start with '..'")
 
 
-def naming(*fields: str) -> Rule:
+def requires_fields(*fields: str) -> Rule:
     """Returns a validator that requires the given fields to be set."""
     return lambda reference, path: [required(path.child(field)) for field in fields if not reference.get(field)]
 
 
 def _secret(reference: Obj, path: Path) -> Errors:
-    yield from naming("name", "namespace")(reference, path)
+    yield from requires_fields("name", "namespace")(reference, path)
     for field, rule in (("name", names.dns1123_subdomain), ("namespace", names.dns1123_label)):
         if text := reference.get(field):
             yield from [invalid(path.child(field), text, wrong) for wrong in rule(text)]
@@ -182,13 +182,13 @@ FORMATS: Mapping[str, Rule] = {
     "signer-name": signer_name,
     "user-annotations": user_annotations,
     "trust-bundle-name": _trust_bundle_name,
-    "reference": naming("name"),
-    "reference-in-namespace": naming("name", "namespace"),
+    "reference": requires_fields("name"),
+    "reference-in-namespace": requires_fields("name", "namespace"),
     "secret": _secret,
     "quota": _quota,
     "topology-key": lambda key, path: [*([] if key else [required(path, "can not be empty")]), *label_key(key, path)],
     "config-key": _text(names.config_map_key),
-    "prefix": _text(lambda name: names.dns1123_subdomain(names.masked(name))),
+    "prefix": _text(lambda name: names.dns1123_subdomain(names.mask_trailing_dash(name))),
     "webhook-name": _webhook_name,
     "caseless-label-key": lambda key, path: label_key(key.lower(), path),
     "class-parameters": _parameters,

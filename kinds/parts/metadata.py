@@ -6,7 +6,7 @@ from typing import Any
 
 from apimachinery import Obj, names
 from apimachinery.fields import Errors, FieldError, Path, forbidden, invalid, once, one_of, quote, required, too_long
-from component_base.short_texts import cached_if_short
+from component_base.string_cache import cached_if_short
 from kinds.parts.fields import same
 
 NameRule = Callable[[str], list[str]]
@@ -32,7 +32,9 @@ def object_meta(meta: Obj, namespaced: bool, name_rule: NameRule, path: Path = M
     """Validates the metadata of a new object. generateName has been applied already, but its errors are reported."""
     prefix, name, namespace = meta.get("generateName"), meta.get("name"), meta.get("namespace")
     if prefix:
-        yield from [invalid(path.child("generateName"), prefix, text) for text in name_rule(names.masked(prefix))]
+        yield from [
+            invalid(path.child("generateName"), prefix, text) for text in name_rule(names.mask_trailing_dash(prefix))
+        ]
     if not name:
         yield required(path.child("name"), "name or generateName is required")
     elif wrong := name_rule(name):
@@ -52,7 +54,7 @@ def object_meta(meta: Obj, namespaced: bool, name_rule: NameRule, path: Path = M
     yield from _managers(meta, path)
 
 
-def in_path(prefix: str) -> list[str]:
+def path_segment_prefix(prefix: str) -> list[str]:
     """Validates a name prefix as the start of a URL path segment. Unlike a name, it may consist of dots."""
     return names.path_segment(f"{prefix}a")
 
@@ -80,7 +82,7 @@ def _tables(meta: Obj, path: Path) -> Errors:
 def object_meta_update(new: Obj, old: Obj) -> Errors:
     """Validates the metadata of an updated object against the stored metadata `old`."""
     if prefix := new.get("generateName"):
-        yield from [invalid(METADATA.child("generateName"), prefix, text) for text in in_path(prefix)]
+        yield from [invalid(METADATA.child("generateName"), prefix, text) for text in path_segment_prefix(prefix)]
     if old.get("deletionTimestamp") and (added := {*(new.get("finalizers") or ())} - {*(old.get("finalizers") or ())}):
         found = ", ".join(map(quote, sorted(added)))
         detail = "no new finalizers can be added if the object is being deleted, found new finalizers []string"

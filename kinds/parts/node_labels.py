@@ -13,7 +13,7 @@ _RENAMED = {
     "failure-domain.beta.kubernetes.io/region": ("topology.kubernetes.io/region", 17),
     "failure-domain.beta.kubernetes.io/zone": ("topology.kubernetes.io/zone", 17),
 }
-OLD_LABELS = {
+DEPRECATED_LABELS = {
     **{old: f'deprecated since v1.{since}; use "{new}" instead' for old, (new, since) in _RENAMED.items()},
     "app.kubernetes.io/created-by": "deprecated since v1.9",
     "scheduler.alpha.kubernetes.io/preferAvoidPods": "deprecated since v1.22; use Taints and Tolerations instead",
@@ -39,8 +39,8 @@ def expressions(holder: Obj, path: Path, *, values: bool = False) -> Warnings:
     """Warns about deprecated node labels in `matchExpressions`; with `values`, also about invalid label values."""
     for place, one in path.each(holder, "matchExpressions"):
         key = one.get("key") or ""
-        if key in OLD_LABELS:
-            yield f"{place.child('key')}: {key} is {OLD_LABELS[key]}"
+        if key in DEPRECATED_LABELS:
+            yield f"{place.child('key')}: {key} is {DEPRECATED_LABELS[key]}"
         for where, value in place.child("values").items(one.get("values") or () if values else ()):
             yield from [f"{where}: {value} is invalid, {text}" for text in names.label_value(value)]
 

@@ -3,7 +3,7 @@
 from typing import Any
 
 from apimachinery.quantity import Quantity
-from component_base.short_texts import cached_if_short
+from component_base.string_cache import cached_if_short
 
 
 @cached_if_short(4096)

@@ -7,7 +7,7 @@ from apimachinery.fields import Errors, Path, invalid, quote, required, too_long
 from kinds.parts.metadata import valid_annotations
 
 
-def longest(name: str) -> int:
+def max_expiration_seconds(name: str) -> int:
     """Returns the maximum lifetime, in seconds, of a pod certificate from this signer."""
     host = name.partition("/")[0]
     return (1 if host == "kubernetes.io" or host.endswith(".kubernetes.io") else 91) * 24 * 3600

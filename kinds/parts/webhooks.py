@@ -2,7 +2,7 @@
 
 from apimachinery import Obj, names, urls
 from apimachinery.fields import Errors, Path, invalid, required
-from kinds.parts.fields import repeats
+from kinds.parts.fields import duplicate_indexes
 
 _FORM = "; desired format: https://host[/path]"
 
@@ -19,7 +19,7 @@ def client(config: Obj, path: Path) -> Errors:
 
 
 def review_versions(listed: list[str], path: Path) -> Errors:
-    again = repeats(listed)
+    again = duplicate_indexes(listed)
     for index, version in enumerate(listed):
         wrong = ["duplicate version"] if index in again else names.dns1035_label(version)
         yield from [invalid(path.index(index), version, text) for text in wrong]

@@ -18,8 +18,8 @@ from apimachinery.fields import (
     required,
 )
 from apimachinery.schema.definitions import enums
-from kinds.parts import amounts
-from kinds.parts.field_rules import TypeRules
+from kinds.parts import resource_validation
+from kinds.parts.field_rules import TypeValidator
 from kinds.podspec import environment, security
 
 _PROBES = ("livenessProbe", "readinessProbe", "startupProbe")
@@ -34,7 +34,7 @@ EPHEMERAL_FIELDS = frozenset(
 )  # fmt: skip
 
 
-class Surroundings(Struct, frozen=True):
+class PodValidationContext(Struct, frozen=True):
     """Properties of the pod on which the rules for containers depend."""
 
     volumes: Mapping[str, Obj]
@@ -45,19 +45,19 @@ class Surroundings(Struct, frozen=True):
     host_users: bool
 
 
-def regular(listed: Sequence[Obj], around: Surroundings, path: Path) -> Errors:
+def regular(listed: Sequence[Obj], around: PodValidationContext, path: Path) -> Errors:
     for place, container in path.items(listed):
-        yield from _every(container, around, place)
-        yield from _lasting(container, around, place)
+        yield from _common(container, around, place)
+        yield from _lifecycle_and_probes(container, around, place)
     yield from host_port_conflicts(listed, path)
 
 
-def init(listed: Sequence[Obj], others: Sequence[Obj], around: Surroundings, path: Path) -> Errors:
+def init(listed: Sequence[Obj], others: Sequence[Obj], around: PodValidationContext, path: Path) -> Errors:
     seen = {container.get("name") or "" for container in others}
     for place, container in path.items(listed):
         name = container.get("name") or ""
         rules = container.get("restartPolicyRules") if container.get("restartPolicy") is None else None
-        yield from _every({**container, "restartPolicyRules": None} if rules else container, around, place)
+        yield from _common({**container, "restartPolicyRules": None} if rules else container, around, place)
         if rules:  # they are only validated together with a policy
             yield required(place.child("restartPolicy"), "must specify restartPolicy when restart rules are used")
         if name in seen:
@@ -66,7 +66,7 @@ def init(listed: Sequence[Obj], others: Sequence[Obj], around: Surroundings, pat
             seen.add(name)
         yield from host_port_conflicts([container], path)
         if container.get("restartPolicy") == "Always":
-            yield from _lasting(container, around, place)
+            yield from _lifecycle_and_probes(container, around, place)
         else:
             for field in ("lifecycle", *_PROBES):
                 if container.get(field) is not None:
@@ -78,12 +78,12 @@ def init(listed: Sequence[Obj], others: Sequence[Obj], around: Surroundings, pat
                     yield invalid(where, "RestartContainer", detail)
 
 
-def ephemeral(listed: Sequence[Obj], spec: Obj, around: Surroundings, path: Path) -> Errors:
+def ephemeral(listed: Sequence[Obj], spec: Obj, around: PodValidationContext, path: Path) -> Errors:
     others = {one.get("name") for field in ("containers", "initContainers") for one in spec.get(field) or ()}
     seen = set(others)
     for place, container in path.items(listed):
         name = container.get("name") or ""
-        yield from _every(container, around, place, _ephemeral)
+        yield from _common(container, around, place, _ephemeral)
         yield from trimmed_image(container, place)
         yield from once(place.child("name"), name, seen)
         target = container.get("targetContainerName")
@@ -114,16 +114,18 @@ def _headers(action: Obj, path: Path) -> Errors:
 
 
 _PARTS = {**environment.PARTS, "HTTPGetAction": _headers, **security.PARTS}
-_container = TypeRules("core.v1.Container", _PARTS, repeats=True)
-_ephemeral = TypeRules("core.v1.EphemeralContainer", _PARTS)
+_container = TypeValidator("core.v1.Container", _PARTS, repeats=True)
+_ephemeral = TypeValidator("core.v1.EphemeralContainer", _PARTS)
 
 
-def _every(container: Obj, around: Surroundings, path: Path, fields: TypeRules = _container) -> Errors:
+def _common(container: Obj, around: PodValidationContext, path: Path, fields: TypeValidator = _container) -> Errors:
     yield from fields(container, path)
     yield from environment.sources(container.get("envFrom") or (), path.child("envFrom"))
     yield from environment.mounts(container, around.volumes, path.child("volumeMounts"))
     yield from environment.devices(container, around.volumes, path.child("volumeDevices"))
-    yield from amounts.requirements(container.get("resources") or {}, around.claims, path.child("resources"))
+    yield from resource_validation.requirements(
+        container.get("resources") or {}, around.claims, path.child("resources")
+    )
     yield from _resize_policies(container.get("resizePolicy") or (), around.restart_policy, path.child("resizePolicy"))
     if not around.host_users and container.get("volumeDevices"):
         yield forbidden(path.child("volumeDevices"), "when `hostUsers` is false")
@@ -164,7 +166,7 @@ def _handler(holder: Obj, kinds: tuple[str, ...], grace: int | None, path: Path)
         yield invalid(path.child("sleep"), seconds, detail)
 
 
-def _lasting(container: Obj, around: Surroundings, path: Path) -> Errors:
+def _lifecycle_and_probes(container: Obj, around: PodValidationContext, path: Path) -> Errors:
     """What only regular containers and sidecars may have."""
     yield from _lifecycle(container.get("lifecycle") or {}, around.grace, around.system, path.child("lifecycle"))
     for field in _PROBES:

@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 
 from apimachinery import Obj, names
 from apimachinery.fields import Errors, Path, duplicate, forbidden, invalid, not_supported, required
-from kinds.parts.field_rules import TypeRules
+from kinds.parts.field_rules import TypeValidator
 from kinds.parts.formats import Rule
 from kinds.parts.metadata import label_key, selector_requirement
 
@@ -88,7 +88,7 @@ PARTS: Mapping[str, Rule] = {
     ),
     "Toleration": _toleration,
 }
-_toleration_rules = TypeRules("core.v1.Toleration", PARTS)
+_toleration_rules = TypeValidator("core.v1.Toleration", PARTS)
 
 
 def tolerations(listed: Sequence[Obj], path: Path) -> Errors:

@@ -3,7 +3,7 @@ KEP-2837), and its quality-of-service class.
 
 While an init container runs, the pod needs the amounts of that container and of the sidecars (restartable init
 containers) started before it. Later it needs those of its containers and all sidecars. The larger sum counts.
-`together` computes this for any type of number, and quotas, the scheduler and the kubelet all use it.
+`aggregate_containers` computes this for any type of number, and quotas, the scheduler and the kubelet all use it.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -15,11 +15,11 @@ from apimachinery import Obj
 from apimachinery.conditions import condition
 from apimachinery.quantity import Quantity
 
-Amounts = dict[str, Quantity]
+ResourceList = dict[str, Quantity]
 Number = TypeVar("Number", Quantity, Fraction, int)
 
 
-def amounts(table: Mapping[str, Any] | None) -> Amounts:
+def amounts(table: Mapping[str, Any] | None) -> ResourceList:
     """Converts a resource list to quantities. Raises ValueError if the object was not validated and contains invalid
     ones.
     """
@@ -32,14 +32,14 @@ def add(total: dict[str, Number], part: Mapping[str, Number]) -> None:
         total[name] = amount if known is None else known + amount
 
 
-def larger(total: dict[str, Number], part: Mapping[str, Number]) -> None:
+def merge_max(total: dict[str, Number], part: Mapping[str, Number]) -> None:
     for name, amount in part.items():
         known = total.get(name)
         if known is None or amount > known:
             total[name] = amount
 
 
-def together(
+def aggregate_containers(
     running: Iterable[Mapping[str, Number]], steps: Iterable[tuple[Mapping[str, Number], bool]]
 ) -> dict[str, Number]:
     """Returns the peak resource needs of a pod's containers.
@@ -54,11 +54,11 @@ def together(
     for part, stays in steps:
         moment = dict(sidecars)
         add(moment, part)
-        larger(peak, moment)
+        merge_max(peak, moment)
         if stays:
             sidecars = moment
     add(total, sidecars)
-    larger(total, peak)
+    merge_max(total, peak)
     return total
 
 
@@ -71,14 +71,18 @@ def is_pod_level(name: str) -> bool:
     return name in {"cpu", "memory"} or name.startswith("hugepages-")
 
 
-def of_containers(spec: Mapping[str, Any], field: str, reader: Callable[[Obj], Amounts] | None = None) -> Amounts:
+def of_containers(
+    spec: Mapping[str, Any], field: str, reader: Callable[[Obj], ResourceList] | None = None
+) -> ResourceList:
     """Requests or limits (`field`) of all containers together, without pod-level amounts and overhead."""
     read = reader or (lambda container: amounts((container.get("resources") or {}).get(field)))
     steps = [(read(container), is_sidecar(container)) for container in spec.get("initContainers") or ()]
-    return together([read(container) for container in spec.get("containers") or ()], steps)
+    return aggregate_containers([read(container) for container in spec.get("containers") or ()], steps)
 
 
-def _effective(pod: Mapping[str, Any], field: str, *, use_status: bool = False, with_overhead: bool = True) -> Amounts:
+def _effective(
+    pod: Mapping[str, Any], field: str, *, use_status: bool = False, with_overhead: bool = True
+) -> ResourceList:
     spec = pod.get("spec") or {}
     total = of_containers(spec, field, _status_reader(pod, field) if use_status else None)
     whole = amounts((spec.get("resources") or {}).get(field))
@@ -104,13 +108,13 @@ requests = partial(_effective, field="requests")
 limits = partial(_effective, field="limits")
 
 
-def _status_reader(pod: Mapping[str, Any], field: str) -> Callable[[Obj], Amounts]:
+def _status_reader(pod: Mapping[str, Any], field: str) -> Callable[[Obj], ResourceList]:
     status = pod.get("status") or {}
     entries = [*(status.get("containerStatuses") or ()), *(status.get("initContainerStatuses") or ())]
     by_name = {entry.get("name"): entry for entry in entries}
     running = {container.get("name") for container in (pod.get("spec") or {}).get("containers") or ()}
 
-    def read(container: Obj) -> Amounts:
+    def read(container: Obj) -> ResourceList:
         wanted = amounts((container.get("resources") or {}).get(field))
         entry = by_name.get(container.get("name"))
         counts = container.get("name") in running or is_sidecar(container)
@@ -122,14 +126,14 @@ def _status_reader(pod: Mapping[str, Any], field: str) -> Callable[[Obj], Amount
     return read
 
 
-def _held(pod: Mapping[str, Any], wanted: Amounts, held: Amounts, allocated: Amounts) -> Amounts:
+def _held(pod: Mapping[str, Any], wanted: ResourceList, held: ResourceList, allocated: ResourceList) -> ResourceList:
     """For each resource, the largest of wanted, held and allocated; a resize that the node can never grant does not
     count.
     """
     is_infeasible = condition(dict(pod), "PodResizePending").get("reason") == "Infeasible"
     result = dict(held if is_infeasible else wanted)
-    larger(result, held)
-    larger(result, allocated)
+    merge_max(result, held)
+    merge_max(result, allocated)
     return result
 
 
@@ -161,7 +165,7 @@ def default_pod_level(spec: Obj) -> None:
         wanted["requests"] = request
 
 
-def _readable(spec: Obj, field: str) -> Amounts:
+def _readable(spec: Obj, field: str) -> ResourceList:
     try:
         return of_containers(spec, field)
     except ValueError:  # validation will report it; defaulting must not fail
@@ -193,7 +197,7 @@ def _class(resources: Mapping[str, Any]) -> str:
     return "Guaranteed" if limits else BEST_EFFORT
 
 
-def _counted(table: Mapping[str, Any] | None) -> Amounts:
+def _counted(table: Mapping[str, Any] | None) -> ResourceList:
     counted = {}
     for name in "cpu", "memory":
         if table and name in table and (amount := Quantity.parse(table[name])).value() > 0:

@@ -38,7 +38,7 @@ def sysctls(spec: Obj, path: Path) -> Errors:
         seen.add(name)
 
 
-def interpreted(annotations: Obj) -> Obj:
+def kubernetes_annotations(annotations: Obj) -> Obj:
     """Returns the annotations that the apiserver may interpret: keys that contain `kubernetes.io/`."""
     return {key: value for key, value in annotations.items() if "kubernetes.io/" in key}
 

@@ -7,10 +7,10 @@ from typing import NamedTuple
 import orjson
 
 from apimachinery import Obj, names
-from apimachinery.alike import Remembered, content
+from apimachinery.content_cache import ContentCache, content
 from apimachinery.fields import Errors, Path, forbidden, invalid, not_found, not_supported
-from kinds.parts import amounts
-from kinds.parts.field_rules import NOWHERE, TypeRules
+from kinds.parts import resource_validation
+from kinds.parts.field_rules import NULL_PATH, TypeValidator
 from kinds.parts.metadata import label_key, labels, valid_annotations
 from kinds.podspec import containers, placement, resources, security, windows
 from kinds.podspec.security import APP_ARMOR_PREFIX
@@ -29,7 +29,7 @@ def each_container(spec: Obj, path: Path) -> Iterator[tuple[Obj, Path]]:
             yield container, place
 
 
-class Bearer(NamedTuple):
+class PodValidationOptions(NamedTuple):
     """The properties of the surrounding object that the rules for a PodSpec may use.
 
     Valid specs are cached, with this object and the spec's text as the key. Rules get only these two, so that their
@@ -42,7 +42,7 @@ class Bearer(NamedTuple):
     pod_name: str = ""
 
 
-TEMPLATE = Bearer()
+TEMPLATE = PodValidationOptions()
 
 
 def _system_name(system: Obj, path: Path) -> Errors:
@@ -50,18 +50,20 @@ def _system_name(system: Obj, path: Path) -> Errors:
     return [not_supported(path, system["name"], known)] if system.get("name") not in (None, "", *known) else []
 
 
-_fields = TypeRules("core.v1.PodSpec", {**placement.PARTS, **security.PARTS, "PodOS": _system_name})
-_valid: Remembered[bool] = Remembered()
+_fields = TypeValidator("core.v1.PodSpec", {**placement.PARTS, **security.PARTS, "PodOS": _system_name})
+_valid: ContentCache[bool] = ContentCache()
 _TOKEN_VOLUME, _ANY_TOKEN_VOLUME = re.compile("kube-api-access-[a-z0-9]{5}"), b'"kube-api-access-00000"'
 
 
-def bearer_of(spec: Obj, meta: Obj) -> Bearer:
+def validation_options(spec: Obj, meta: Obj) -> PodValidationOptions:
     """Returns the validation options for a pod with this spec and metadata."""
     named = any(volume.get("ephemeral") for volume in spec.get("volumes") or ())
-    return Bearer(True, MIRROR in (meta.get("annotations") or {}), (meta.get("name") or "") if named else "")
+    return PodValidationOptions(
+        True, MIRROR in (meta.get("annotations") or {}), (meta.get("name") or "") if named else ""
+    )
 
 
-def series(spec: Obj, options: Bearer) -> bytes:
+def spec_cache_key(spec: Obj, options: PodValidationOptions) -> bytes:
     """Returns a cache key that is equal for pods of one template, or b"" if the spec cannot be cached.
 
     The key is the spec's JSON, with a fixed name for the service account token volume that admission adds.
@@ -73,21 +75,21 @@ def series(spec: Obj, options: Bearer) -> bytes:
     return text.replace(content(added[0]), _ANY_TOKEN_VOLUME) if added else text
 
 
-def pod_spec(spec: Obj, path: Path, options: Bearer = TEMPLATE) -> Errors:
+def pod_spec(spec: Obj, path: Path, options: PodValidationOptions = TEMPLATE) -> Errors:
     """Validates a PodSpec, caching valid specs. Some rules apply only to pods, not to templates."""
-    text = series(spec, options)
+    text = spec_cache_key(spec, options)
     if not text:
         return _pod_spec(spec, path, options)
     key = b"%d%d" % (options.is_pod, options.is_mirror) + text
     if _valid.get(key):
         return []
-    if any(_pod_spec(orjson.loads(text), NOWHERE, options)):
+    if any(_pod_spec(orjson.loads(text), NULL_PATH, options)):
         return _pod_spec(spec, path, options)  # errors must have their places, and quote the original names
     _valid.keep(key, True)
     return []
 
 
-def _pod_spec(spec: Obj, path: Path, options: Bearer) -> Errors:
+def _pod_spec(spec: Obj, path: Path, options: PodValidationOptions) -> Errors:
     yield from _fields(spec, path)
     listed = spec.get("volumes") or ()
     known, wrong = volumes(listed, options.pod_name, path.child("volumes"))
@@ -95,7 +97,7 @@ def _pod_spec(spec: Obj, path: Path, options: Bearer) -> Errors:
     if options.is_mirror:
         detail = "static pods do not support resource claims"
         yield from [forbidden(Path("[]"), detail) for _ in spec.get("resourceClaims") or ()]
-    context = containers.Surroundings(
+    context = containers.PodValidationContext(
         volumes=known,
         claims={claim["name"] for claim in spec.get("resourceClaims") or () if claim.get("name")},
         grace=spec.get("terminationGracePeriodSeconds"),
@@ -119,7 +121,7 @@ def _pod_spec(spec: Obj, path: Path, options: Bearer) -> Errors:
     yield from windows.host_processes(spec, each_container(spec, path), path)
     yield from _system(spec, path)
     if spec.get("overhead") is not None:
-        yield from amounts.requirements({"limits": spec["overhead"]}, (), path.child("overhead"))
+        yield from resource_validation.requirements({"limits": spec["overhead"]}, (), path.child("overhead"))
     yield from _file_key_volumes(spec, path)
     if options.is_pod:
         yield from _of_pods(spec, path)
@@ -137,7 +139,7 @@ def _of_pods(spec: Obj, path: Path) -> Errors:
             yield from containers.trimmed_image(container, spot)
 
 
-def _pod_level_resources(spec: Obj, around: containers.Surroundings, path: Path) -> Errors:
+def _pod_level_resources(spec: Obj, around: containers.PodValidationContext, path: Path) -> Errors:
     wanted = spec.get("resources")
     if wanted is None:
         return
@@ -147,7 +149,7 @@ def _pod_level_resources(spec: Obj, around: containers.Surroundings, path: Path)
         return
     if wanted.get("claims") is not None:
         yield forbidden(place.child("claims"), "claims may not be set for Resources at pod-level")
-    wrong = [*amounts.requirements(wanted, around.claims, place, amounts.pod_resource_name)]
+    wrong = [*resource_validation.requirements(wanted, around.claims, place, resource_validation.pod_resource_name)]
     yield from wrong
     if wrong or wanted.get("claims") is not None:
         return
@@ -164,7 +166,7 @@ def _pod_level_resources(spec: Obj, around: containers.Surroundings, path: Path)
             detail = f"must be greater than or equal to aggregate container requests of {need}"
             yield invalid(place.child("requests").key(name), str(requests[name]), detail)
     for name, need in bounded.items():
-        if amounts.is_huge_page(name) and name in limits and need > limits[name]:
+        if resource_validation.is_huge_page(name) and name in limits and need > limits[name]:
             detail = f"must be greater than or equal to aggregate container limits of {need}"
             yield invalid(place.child("limits").key(name), str(limits[name]), detail)
     for spot, table in place.child("containers").items(of_each):
@@ -228,7 +230,7 @@ def _file_key_volumes(spec: Obj, path: Path) -> Errors:
 
 def pod_annotations(table: Obj, spec: Obj, path: Path) -> Errors:
     """Validates the annotations of pods and templates that the apiserver interprets."""
-    if not (table := security.interpreted(table)):
+    if not (table := security.kubernetes_annotations(table)):
         return
     if MIRROR in table and not spec.get("nodeName"):
         yield invalid(path.key(MIRROR), table[MIRROR], "must set spec.nodeName if mirror pod annotation is set")
@@ -242,7 +244,7 @@ def pod_annotations(table: Obj, spec: Obj, path: Path) -> Errors:
 
 def matching_profiles(table: Obj, spec: Obj, path: Path) -> Errors:
     """Validates that seccomp and AppArmor fields agree with their legacy annotations."""
-    if not (table := security.interpreted(table)):
+    if not (table := security.kubernetes_annotations(table)):
         return
     whole = spec.get("securityContext") or {}
     pairs = [(table.get(security.SECCOMP_POD), whole, "seccomp", path)]

@@ -5,10 +5,10 @@ from collections.abc import Sequence
 from apimachinery import Obj, names
 from apimachinery.fields import Errors, FieldError, Path, duplicate, forbidden, invalid, required
 from apimachinery.quantity import ZERO, Quantity
-from kinds.parts.field_rules import TypeRules
+from kinds.parts.field_rules import TypeValidator
 from kinds.parts.formats import unreserved_path
-from kinds.parts.signers import longest
-from kinds.podspec import claims, storage_systems
+from kinds.parts.signers import max_expiration_seconds
+from kinds.podspec import in_tree_volumes, pvc_validation
 from kinds.podspec.environment import DOWNWARD_FIELDS, container_resource, object_field
 
 DUPLICATE_PATH = "conflicting duplicate paths"
@@ -79,7 +79,7 @@ def _downward_api(source: Obj, path: Path) -> Errors:
     return [error for item in source.get("items") or () for error in _downward_file(item, path)]
 
 
-_downward_file = TypeRules(
+_downward_file = TypeValidator(
     "core.v1.DownwardAPIVolumeFile",
     {
         "ObjectFieldSelector": lambda reference, path: object_field(reference, DOWNWARD_FIELDS, path),
@@ -126,16 +126,16 @@ def _projected(source: Obj, path: Path) -> Errors:
 
 
 def _certificate(source: Obj, path: Path) -> Errors:
-    limit, seconds = longest(source.get("signerName") or ""), source.get("maxExpirationSeconds") or 0
+    limit, seconds = max_expiration_seconds(source.get("signerName") or ""), source.get("maxExpirationSeconds") or 0
     place = path.child("maxExpirationSeconds")
     return [invalid(place, seconds, f"if provided, maxExpirationSeconds must be <= {limit}")] if seconds > limit else []
 
 
-_volume = TypeRules(
+_volume = TypeValidator(
     "core.v1.Volume",
     {
-        **claims.PARTS,
-        **storage_systems.PARTS,
+        **pvc_validation.PARTS,
+        **in_tree_volumes.PARTS,
         "CSIVolumeSource": _csi,
         "PodCertificateProjection": _certificate,
         "DownwardAPIProjection": _downward_api,

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from apimachinery import Obj
 from apimachinery.fields import Errors, Path, forbidden, invalid
 
-_MOST_CREDENTIALS = 64 * 1024
+_MAX_CREDENTIAL_BYTES = 64 * 1024
 
 _NETBIOS = re.compile(r'[^\x00-\x1f\x7f\\/:*?"<>|.][^\x00-\x1f\x7f\\/:*?"<>|]{0,14}')
 _USER = re.compile(r'[^\x00-\x1f\x7f"/\\:;|=,+*?<>@\[\]]+')
@@ -16,12 +16,12 @@ _NOT_HERE = "cannot be set for a windows pod"
 #: Linux fields of pods and containers, in upstream's order; some fields of pods are beside the securityContext.
 _BESIDE_CONTEXT = frozenset(("hostUsers", "hostPID", "hostIPC", "shareProcessNamespace"))
 _MEANS_NOTHING_EMPTY = frozenset(("hostPID", "hostIPC", "sysctls"))
-_LINUX_PODS = (
+_LINUX_POD_FIELDS = (
     *("appArmorProfile", "seLinuxOptions", "hostUsers", "hostPID", "hostIPC", "seccompProfile", "fsGroup"),
     *("fsGroupChangePolicy", "sysctls", "shareProcessNamespace", "runAsUser", "runAsGroup", "supplementalGroups"),
     *("supplementalGroupsPolicy", "seLinuxChangePolicy"),
 )
-_LINUX_ONES = (
+_LINUX_CONTAINER_FIELDS = (
     *("appArmorProfile", "seLinuxOptions", "seccompProfile", "capabilities", "readOnlyRootFilesystem", "privileged"),
     *("allowPrivilegeEscalation", "procMount", "runAsUser", "runAsGroup"),
 )
@@ -30,7 +30,7 @@ _LINUX_ONES = (
 def options(given: Obj, path: Path) -> Errors:
     """Checks `windowsOptions` in the context of a pod or a container."""
     credentials, user = given.get("gmsaCredentialSpec"), given.get("runAsUserName")
-    if credentials is not None and not 0 < len(credentials.encode()) <= _MOST_CREDENTIALS:
+    if credentials is not None and not 0 < len(credentials.encode()) <= _MAX_CREDENTIAL_BYTES:
         yield invalid(path.child("gmsaCredentialSpec"), credentials, "must have 1 byte to 64 KiB")
     if user is not None and not _is_user(user):
         yield invalid(path.child("runAsUserName"), user, r"must be a name of at most 104 characters, or DOMAIN\NAME")
@@ -68,7 +68,7 @@ def host_processes(spec: Obj, containers: Iterable[tuple[Obj, Path]], path: Path
 def forbidden_fields(spec: Obj, containers: Iterable[tuple[Obj, Path]], path: Path) -> Errors:
     """Rejects Linux-only fields in a Windows pod."""
     context = spec.get("securityContext") or {}
-    for field in _LINUX_PODS:
+    for field in _LINUX_POD_FIELDS:
         holder, place = (spec, path) if field in _BESIDE_CONTEXT else (context, path.child("securityContext"))
         value = holder.get(field)
         if value is not None and (value or field not in _MEANS_NOTHING_EMPTY):
@@ -76,7 +76,11 @@ def forbidden_fields(spec: Obj, containers: Iterable[tuple[Obj, Path]], path: Pa
     for container, place in containers:
         context = container.get("securityContext") or {}
         place = place.child("securityContext")
-        yield from [forbidden(place.child(field), _NOT_HERE) for field in _LINUX_ONES if context.get(field) is not None]
+        yield from [
+            forbidden(place.child(field), _NOT_HERE)
+            for field in _LINUX_CONTAINER_FIELDS
+            if context.get(field) is not None
+        ]
 
 
 def _host_process(around: Obj) -> bool | None:

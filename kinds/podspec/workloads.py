@@ -2,7 +2,7 @@
 
 from apimachinery import Obj
 from apimachinery.fields import SPEC, Errors, forbidden, invalid, one_of
-from apimachinery.integers import natural
+from apimachinery.integers import parse_unsigned
 from apimachinery.selectors import from_label_selector
 from kinds.podspec.validation import pod_template
 
@@ -32,7 +32,7 @@ def template(spec: Obj, kind: str, broken: str | None = "invalid label selector"
     yield from pod_template(pod, TEMPLATE)
 
 
-def runs_for_ever(spec: Obj, kind: str) -> Errors:
+def validate_long_running(spec: Obj, kind: str) -> Errors:
     """Validates that a pod template has restartPolicy Always and no activeDeadlineSeconds."""
     pod = (spec.get("template") or {}).get("spec") or {}
     yield from one_of(TEMPLATE.child("spec", "restartPolicy"), pod.get("restartPolicy") or "", ("Always",))
@@ -44,5 +44,5 @@ def runs_for_ever(spec: Obj, kind: str) -> Errors:
 def number(value: int | str | None) -> int:
     """The value of a number or percentage, for checks that only compare it with zero."""
     if isinstance(value, str):
-        return natural(value.removesuffix("%")) or 0
+        return parse_unsigned(value.removesuffix("%")) or 0
     return value or 0

@@ -1,7 +1,7 @@
 """PodDisruptionBudgets: the `Kind` declaration with its table columns."""
 
 from apimachinery.kind import Kind, Rules
-from kinds.parts.cells import AGE, NAME
+from kinds.parts.table_cells import AGE, NAME
 
 POD_DISRUPTION_BUDGET = Kind(
     "policy/v1 poddisruptionbudgets PodDisruptionBudget n all short=pdb status:status",

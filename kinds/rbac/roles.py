@@ -5,8 +5,8 @@ from functools import partial
 from apimachinery import Obj, names
 from apimachinery.fields import Errors, Path, invalid, not_supported, one_of, required
 from apimachinery.kind import Kind, Rules
-from kinds.parts.cells import AGE, NAME, Cells
 from kinds.parts.metadata import label_selector
+from kinds.parts.table_cells import AGE, NAME, Cells
 
 
 def validate_role(obj: Obj) -> Errors:

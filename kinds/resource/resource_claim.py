@@ -6,17 +6,17 @@ from typing import Any
 from apimachinery import Obj, names
 from apimachinery.fields import STATUS, Errors, Path, forbidden, invalid
 from apimachinery.kind import RESET_BY_STATUS, Kind, Rules
-from kinds.parts.cells import AGE, NAME, Cells
 from kinds.parts.formats import Rule
+from kinds.parts.table_cells import AGE, NAME, Cells
 from kinds.podspec.placement import node_selector
 from kinds.resource.conversion import CONVERSIONS
 
 
 def _expression(cel: Obj, path: Path) -> Errors:
-    from kinds.resource.selectors import complaint  # loads CEL, which most clusters never need for devices
+    from kinds.resource.selectors import selector_error  # loads CEL, which most clusters never need for devices
 
     text = cel.get("expression") or ""
-    wrong = complaint(text)
+    wrong = selector_error(text)
     return [invalid(path.child("expression"), text, wrong)] if wrong else []
 
 

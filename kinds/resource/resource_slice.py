@@ -10,19 +10,19 @@ from apimachinery.fields import Errors, Path, duplicate, forbidden, invalid, quo
 from apimachinery.kind import Kind, Rules
 from apimachinery.quantity import Quantity
 from apimachinery.selectable import in_spec
-from kinds.parts.cells import AGE, NAME
 from kinds.parts.metadata import NOT_NEGATIVE
+from kinds.parts.table_cells import AGE, NAME
 from kinds.resource import resource_claim
 from kinds.resource.conversion import CONVERSIONS
 
-_PLACES = ("nodeName", "nodeSelector", "allNodes", "perDeviceNodeSelection")
+_NODE_SELECTION_FIELDS = ("nodeName", "nodeSelector", "allNodes", "perDeviceNodeSelection")
 _NUMBER, _PART = r"(0|[1-9]\d*)", r"(0|[1-9]\d*|\d*[a-zA-Z-][0-9a-zA-Z-]*)"
 _VERSION = re.compile(
     rf"{_NUMBER}\.{_NUMBER}\.{_NUMBER}(-{_PART}(\.{_PART})*)?(\+[0-9a-zA-Z-]+(\.[0-9a-zA-Z-]+)*)?", re.ASCII
 )
 
 
-def date_taints(resource_slice: Obj, now: str) -> None:
+def default_taint_times(resource_slice: Obj, now: str) -> None:
     for device in resource_slice.get("spec", {}).get("devices") or ():
         for taint in device.get("taints") or ():
             if taint.get("timeAdded") is None:
@@ -44,8 +44,8 @@ def _spec(spec: Obj, path: Path) -> Errors:
 
 def _where(spec: Obj, path: Path) -> Errors:
     """A slice must say in exactly one way from which nodes its devices can be used."""
-    detail = f"exactly one of {', '.join(f'`{field}`' for field in _PLACES)} is required"
-    yield from _places(spec, path, _PLACES, "must be either unset or set to a non-empty string", detail)
+    detail = f"exactly one of {', '.join(f'`{field}`' for field in _NODE_SELECTION_FIELDS)} is required"
+    yield from _places(spec, path, _NODE_SELECTION_FIELDS, "must be either unset or set to a non-empty string", detail)
     terms = (spec.get("nodeSelector") or {}).get("nodeSelectorTerms") or []
     if spec.get("nodeSelector") is not None and len(terms) != 1:
         where = path.child("nodeSelector", "nodeSelectorTerms")
@@ -79,7 +79,7 @@ def _device(one: Obj, path: Path) -> Errors:
 
 
 def _device_place(one: Obj, by_device: bool, path: Path) -> Errors:
-    fields = _PLACES[:3]
+    fields = _NODE_SELECTION_FIELDS[:3]
     if not by_device:
         detail = "`nodeName`, `nodeSelector` and `allNodes` can only be set if `spec.perDeviceNodeSelection` is true"
         return [invalid(path, None, detail)] if any(one.get(field) is not None for field in fields) else []
@@ -200,8 +200,8 @@ RESOURCE_SLICE = Kind(
     conversions=CONVERSIONS,
     generation=("spec",),
     returned_when_deleted=True,
-    prepare_for_create=date_taints,
-    prepare_for_update=lambda obj, old, now: date_taints(obj, now),
+    prepare_for_create=default_taint_times,
+    prepare_for_update=lambda obj, old, now: default_taint_times(obj, now),
     counts_disabled=True,
     selectable=replace(
         in_spec(nodeName="", driver=""),

@@ -11,16 +11,16 @@ from apimachinery.cel.environment import Budget, Environment, Program
 from apimachinery.cel.errors import CelCompileError, CelError
 from apimachinery.cel.libraries.quantities import QUANTITY_TYPE, parse_quantity, parse_semver
 from apimachinery.cel.types import ObjectTypes
-from apimachinery.cel.values import Typed
+from apimachinery.cel.values import TypedObject
 
 #: What it costs to compile one character, in the measure of evaluations.
 COMPILING_COST = 25
 #: The most characters of all compiled expressions that are kept. Each becomes about 140 bytes.
-KEPT_CHARACTERS = 512 * 1024
+MAX_CACHED_CHARACTERS = 512 * 1024
 
 
 @lru_cache(maxsize=1024)
-def complaint(text: str) -> str:
+def selector_error(text: str) -> str:
     """Returns the compile error of a CEL device selector, or "" if it is valid."""
     try:
         result = _environment().compile(text).type
@@ -60,7 +60,7 @@ def selects(
 ) -> bool:
     """Returns whether a CEL selector matches a device; `allows_several` is its allowMultipleAllocations.
 
-    Raises CelError, also for an attribute that the device lacks, and `OutOfBudget`.
+    Raises CelError, also for an attribute that the device lacks, and `OutOfBudgetError`.
     """
     device = {
         "driver": driver,
@@ -68,10 +68,10 @@ def selects(
         "attributes": _by_domain(driver, attributes, _attribute),
         "capacity": _by_domain(driver, capacity, lambda given: parse_quantity(str(given["value"]))),
     }
-    return _programs.get(text, budget).run({"device": Typed("kubernetes.DRADevice", device)}, budget) is True
+    return _programs.get(text, budget).run({"device": TypedObject("kubernetes.DRADevice", device)}, budget) is True
 
 
-class Programs:
+class ProgramCache:
     """An LRU cache of compiled device selectors, bounded by their total length."""
 
     def __init__(self) -> None:
@@ -86,12 +86,12 @@ class Programs:
             budget.charge(len(text) * COMPILING_COST)
         program = self._kept[text] = _environment().compile(text)
         self._characters += len(text)
-        while self._characters > KEPT_CHARACTERS:
+        while self._characters > MAX_CACHED_CHARACTERS:
             self._characters -= len(self._kept.popitem(last=False)[0])
         return program
 
 
-_programs = Programs()
+_programs = ProgramCache()
 
 
 def _by_domain(driver: str, given: Mapping[str, Obj], value: Callable[[Obj], Any]) -> _Domains:

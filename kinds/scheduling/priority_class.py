@@ -3,7 +3,7 @@
 from apimachinery import Obj
 from apimachinery.fields import Errors, Path, forbidden
 from apimachinery.kind import Kind, Rules
-from kinds.parts.cells import AGE, NAME
+from kinds.parts.table_cells import AGE, NAME
 
 SYSTEM_PREFIX = "system-"
 SYSTEM_CLASSES = {"system-node-critical": 2_000_001_000, "system-cluster-critical": 2_000_000_000}

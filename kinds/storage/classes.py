@@ -6,11 +6,11 @@ from apimachinery import Obj, timestamps
 from apimachinery.fields import Errors, Path, Warnings, duplicate, forbidden
 from apimachinery.kind import Kind, Rules
 from kinds.parts import node_labels
-from kinds.parts.cells import AGE, MARKED_NAME, NAME, Cells, marked_name
 from kinds.parts.fields import same
+from kinds.parts.table_cells import AGE, MARKED_NAME, NAME, Cells, marked_name
 
 #: The annotations that make a StorageClass the default.
-DEFAULT_MARKS = tuple(
+DEFAULT_CLASS_ANNOTATIONS = tuple(
     f"{it}/is-default-class" for it in ("storageclass.kubernetes.io", "storageclass.beta.kubernetes.io")
 )
 
@@ -28,8 +28,8 @@ def validate(obj: Obj) -> Errors:
 def class_warnings(obj: Obj, old: Obj | None) -> Warnings:
     for place, term in Path("allowedTopologies").items(obj.get("allowedTopologies")):
         for where, one in place.each(term, "matchLabelExpressions"):
-            if one.get("key") in node_labels.OLD_LABELS:
-                yield f"{where.child('key')}: {node_labels.OLD_LABELS[one['key']]}"
+            if one.get("key") in node_labels.DEPRECATED_LABELS:
+                yield f"{where.child('key')}: {node_labels.DEPRECATED_LABELS[one['key']]}"
 
 
 def newest_default(classes: Iterable[Obj], *annotations: str) -> str:
@@ -43,9 +43,9 @@ def newest_default(classes: Iterable[Obj], *annotations: str) -> str:
     return str(marked[0]["name"]) if marked else ""
 
 
-def mark_one(rows: Sequence[tuple[Obj, Cells]]) -> None:
+def mark_effective_default(rows: Sequence[tuple[Obj, Cells]]) -> None:
     """Removes "(default)" from all table rows except the newest default StorageClass, which alone takes effect."""
-    chosen = newest_default((obj for obj, _ in rows), *DEFAULT_MARKS)
+    chosen = newest_default((obj for obj, _ in rows), *DEFAULT_CLASS_ANNOTATIONS)
     for obj, cells in rows:
         if (name := obj["metadata"].get("name", "")) != chosen:  # a bookmark has none
             cells[0] = name
@@ -63,8 +63,8 @@ STORAGE_CLASS = Kind(
         "AllowVolumeExpansion|string||0|StorageClass.allowVolumeExpansion|allowVolumeExpansion=false",
         AGE,
     ),
-    row=lambda obj, now: [marked_name(obj, *DEFAULT_MARKS)],
-    settle_rows=mark_one,
+    row=lambda obj, now: [marked_name(obj, *DEFAULT_CLASS_ANNOTATIONS)],
+    settle_rows=mark_effective_default,
     returned_when_deleted=True,
 )
 
@@ -88,8 +88,8 @@ VOLUME_ATTRIBUTES_CLASS = Kind(
 def capacity_warnings(obj: Obj, old: Obj | None) -> Warnings:
     topology, path = obj.get("nodeTopology") or {}, Path("nodeTopology")
     yield from node_labels.expressions(topology, path)
-    for label in node_labels.OLD_LABELS.keys() & (topology.get("matchLabels") or {}).keys():
-        yield f"{path.child('matchLabels', label)}: {node_labels.OLD_LABELS[label]}"
+    for label in node_labels.DEPRECATED_LABELS.keys() & (topology.get("matchLabels") or {}).keys():
+        yield f"{path.child('matchLabels', label)}: {node_labels.DEPRECATED_LABELS[label]}"
 
 
 CSI_STORAGE_CAPACITY = Kind(

@@ -7,9 +7,9 @@ from apimachinery import Obj, names
 from apimachinery.fields import SPEC, Errors, Path, duplicate, invalid, required, too_long
 from apimachinery.kind import RESET_BY_STATUS, Kind, Rules
 from kinds.core import persistent_volume
-from kinds.parts.cells import AGE, NAME
-from kinds.parts.fields import repeats, same
+from kinds.parts.fields import duplicate_indexes, same
 from kinds.parts.metadata import immutable, label_key, object_meta
+from kinds.parts.table_cells import AGE, NAME
 
 _TOKENS = (
     "spec.serviceAccountTokenInSecrets is unset; if supported by this CSI driver, set to true to prevent possible "
@@ -54,7 +54,7 @@ def _driver(driver: Obj, path: Path) -> Errors:
     node, keys = driver.get("nodeID") or "", driver.get("topologyKeys") or []
     if len(node) > 256:
         yield invalid(path.child("nodeID"), node, "must be 256 characters or less")
-    again = repeats(keys)
+    again = duplicate_indexes(keys)
     for number, key in enumerate(keys):
         if not key:
             yield required(path)
@@ -82,7 +82,7 @@ CSI_NODE = Kind(
 )
 
 #: Bytes in `attachmentMetadata`.
-MOST_METADATA = 256 * 1024
+MAX_METADATA_BYTES = 256 * 1024
 
 
 def _source(source: Obj, path: Path) -> Errors:
@@ -98,8 +98,11 @@ def validate_status(new: Obj, old: Obj) -> Errors:
     """Validates a VolumeAttachment's status update. Unlike for other kinds, metadata is validated as on create."""
     status, path = new["status"], Path("status")
     yield from object_meta(new["metadata"], False, names.dns1123_subdomain)
-    if len("".join(chain.from_iterable((status.get("attachmentMetadata") or {}).items())).encode()) > MOST_METADATA:
-        yield too_long(path.child("attachmentMetadata"), "", MOST_METADATA)
+    if (
+        len("".join(chain.from_iterable((status.get("attachmentMetadata") or {}).items())).encode())
+        > MAX_METADATA_BYTES
+    ):
+        yield too_long(path.child("attachmentMetadata"), "", MAX_METADATA_BYTES)
 
 
 VOLUME_ATTACHMENT = Kind(

@@ -5,7 +5,7 @@ import re
 from apimachinery import Obj
 from apimachinery.fields import Errors, Path, invalid
 from apimachinery.kind import RESET_BY_STATUS, Kind, Rules
-from kinds.parts.cells import Cells, parts
+from kinds.parts.table_cells import Cells, parts
 
 
 def validate_status(new: Obj, old: Obj) -> Errors:

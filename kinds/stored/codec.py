@@ -13,9 +13,9 @@ from apimachinery.protobuf.messages import PREFIX
 from apimachinery.protobuf.unknown import unknown_fields
 from apimachinery.resources import ResourceInfo
 from apimachinery.schema import type_of
-from apimachinery.schema.nodes import DecodeError, Findings, ObjectNode
+from apimachinery.schema.nodes import DecodeError, DecodeReport, ObjectNode
 from kinds.stored import read_defaults, removed_versions
-from kinds.writing import apply_defaults
+from kinds.write_strategy import apply_defaults
 
 
 class StorageDecodeError(ValueError):
@@ -74,7 +74,7 @@ def _from_json(info: ResourceInfo, value: bytes) -> Obj:
     api_version, node = _schema(info, stored_version, obj["kind"])
     if api_version != stored_version:
         removed_versions.convert(obj, stored_version)
-    findings = Findings()
+    findings = DecodeReport()
     obj = node.decode(obj, None, findings)
     if findings.unknown:
         raise ValueError(f"{findings.unknown[0]} in {info.kind} of {stored_version}")

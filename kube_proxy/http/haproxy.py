@@ -17,15 +17,15 @@ from kube_proxy.http.tables import (
     END,
     PATHS,
     TABLE,
-    Tables,
-    Way,
+    BackendSection,
+    RoutingTables,
     client_checks,
     digest,
     is_shared,
     tables,
     text,
 )
-from kubeclient.agreements.routes import APR1, ClientCheck, ProxyListener, RouteBackend, RoutesDocument
+from kubeclient.contracts.routes import APR1, ClientCertValidation, ProxyListener, RouteBackend, RoutesDocument
 
 CONFIG, CODE = "haproxy.cfg", "routes.lua"
 DEFAULT, NO_ANSWER = "default.pem", "503.http"
@@ -51,7 +51,7 @@ _EITHER = " alpn h2,http/1.1 ws h1"
 _OPTIONS = {"h2c": " proto h2", "https": " ssl verify none" + _EITHER}
 
 #: What HAProxy's command line takes as it is. In paths, `;` would begin another command.
-_TOLD = re.compile(r"[\w ./:*~-]+", re.ASCII)
+_SAFE_COMMAND = re.compile(r"[\w ./:*~-]+", re.ASCII)
 
 #: Each place for a server of a backend: `ADDRESS:PORT`, or "" if nobody is there.
 Slots = tuple[str, ...]
@@ -99,7 +99,7 @@ class HaproxySetup:
 
 
 @dataclass(frozen=True, slots=True)
-class Files:
+class HaproxyConfig:
     """A complete HAProxy configuration. `texts` maps file names to contents; changing them needs a reload. Servers can
     change at runtime.
     """
@@ -107,7 +107,7 @@ class Files:
     texts: Mapping[str, str] = field(default_factory=dict)
     #: By the name of the backend section, as `ways`.
     servers: Mapping[str, Slots] = field(default_factory=dict)
-    ways: Mapping[str, Way] = field(default_factory=dict)
+    ways: Mapping[str, BackendSection] = field(default_factory=dict)
     place: HaproxySetup = HaproxySetup("")
 
     def config(self) -> str:
@@ -115,14 +115,16 @@ class Files:
         sections = (_section(name, slots, self.ways[name], self.place) for name, slots in self.servers.items())
         return self.texts[CONFIG] + "".join(sections)
 
-    def moved(self, names: Iterable[str], targets: Targets, grows: bool = True) -> "Files":
-        """Returns a copy in which the named backends have their current endpoints; see `arrange`."""
+    def moved(self, names: Iterable[str], targets: Targets, grows: bool = True) -> "HaproxyConfig":
+        """Returns a copy in which the named backends have their current endpoints; see `assign_slots`."""
         known = [name for name in names if name in self.servers]
-        changed = {name: arrange(self.servers[name], targets(self.ways[name].backend), grows) for name in known}
+        changed = {name: assign_slots(self.servers[name], targets(self.ways[name].backend), grows) for name in known}
         return replace(self, servers={**self.servers, **changed})
 
 
-def files(documents: Iterable[RoutesDocument], targets: Targets, place: HaproxySetup, before: Files = Files()) -> Files:
+def files(
+    documents: Iterable[RoutesDocument], targets: Targets, place: HaproxySetup, before: HaproxyConfig = HaproxyConfig()
+) -> HaproxyConfig:
     """Renders the HAProxy configuration for route documents. Endpoints keep the server slots they have in `before`."""
     routing = tables(documents, place.folder)
     texts = {**routing.files, CODE: Path(__file__).with_name(CODE).read_text(), NO_ANSWER: _UNAVAILABLE}
@@ -136,8 +138,8 @@ def files(documents: Iterable[RoutesDocument], targets: Targets, place: HaproxyS
     ways = dict([one for one in before.ways.items() if one[0] not in routing.ways][-MAX_UNUSED:]) | routing.ways
     for tls in filter(None, {way.backend.tls for way in ways.values()}):
         texts |= {f"{digest(pem)}.pem": pem for pem in (tls.authorities, tls.client) if pem}
-    servers = {name: arrange(before.servers.get(name, ()), targets(way.backend)) for name, way in ways.items()}
-    return Files(texts, servers, ways, place)
+    servers = {name: assign_slots(before.servers.get(name, ()), targets(way.backend)) for name, way in ways.items()}
+    return HaproxyConfig(texts, servers, ways, place)
 
 
 def check(document: RoutesDocument) -> None:
@@ -160,7 +162,7 @@ def _head(place: HaproxySetup) -> str:
     return _part("head", identity=who, threads=threads, reloads=MAX_RELOADS, **names)
 
 
-def _frontends(port: int, made: Tables, texts: dict[str, str], place: HaproxySetup) -> str:
+def _frontends(port: int, made: RoutingTables, texts: dict[str, str], place: HaproxySetup) -> str:
     """Returns the frontends of a port. If its listeners differ in protocol or in how they verify clients, the first one
     reads the SNI and passes the connection to the TLS terminator of that listener.
     """
@@ -188,7 +190,13 @@ def _frontends(port: int, made: Tables, texts: dict[str, str], place: HaproxySet
 
 
 def _http(
-    name: str, bind: str, port: int, check: ClientCheck | None, made: Tables, texts: dict[str, str], place: HaproxySetup
+    name: str,
+    bind: str,
+    port: int,
+    check: ClientCertValidation | None,
+    made: RoutingTables,
+    texts: dict[str, str],
+    place: HaproxySetup,
 ) -> str:
     """Returns the frontend for the HTTP listeners of a port that verify clients by `check`."""
     listeners = [one for one in made.ports[port].values() if one.protocol == "http" and one.clients == check]
@@ -227,7 +235,7 @@ def _tls(listeners: Sequence[ProxyListener], name: str, texts: dict[str, str], f
     return options
 
 
-def _section(name: str, slots: Slots, way: Way, place: HaproxySetup) -> str:
+def _section(name: str, slots: Slots, way: BackendSection, place: HaproxySetup) -> str:
     is_tcp = way.backend.protocol == "tcp"
     lines: list[str] = []
     if way.limit:
@@ -262,7 +270,7 @@ def _section(name: str, slots: Slots, way: Way, place: HaproxySetup) -> str:
     return "\n".join(lines) + "\n"
 
 
-def arrange(before: Slots, targets: Sequence[str], grows: bool = True) -> Slots:
+def assign_slots(before: Slots, targets: Sequence[str], grows: bool = True) -> Slots:
     """Assigns endpoints to the server slots of an HAProxy backend.
 
     Existing endpoints keep their slots, since a move would close their connections. A new endpoint never directly
@@ -287,7 +295,9 @@ def arrange(before: Slots, targets: Sequence[str], grows: bool = True) -> Slots:
     return tuple(places.get(number, target if target in wanted else "") for number, target in enumerate(slots))
 
 
-def commands(before: Files, after: Files, names: Iterable[str] | None = None, sure: bool = True) -> list[str] | None:
+def commands(
+    before: HaproxyConfig, after: HaproxyConfig, names: Iterable[str] | None = None, sure: bool = True
+) -> list[str] | None:
     """Returns the Runtime API commands that take HAProxy from `before` to `after`, or None if a reload is needed.
 
     `names` are the backends that may have changed, if known. Unless `sure`, their servers may differ from `before`, so
@@ -304,7 +314,7 @@ def commands(before: Files, after: Files, names: Iterable[str] | None = None, su
     return [line for name, old, new in pairs if old != new for line in _changes(name, old, new)] + maps
 
 
-def _routes(before: Files, after: Files) -> list[str] | None:
+def _routes(before: HaproxyConfig, after: HaproxyConfig) -> list[str] | None:
     """Changes of the map; None if others are needed, too."""
     changed = {name for name in {*before.texts, *after.texts} if before.texts.get(name) != after.texts.get(name)}
     if not changed <= {PATHS} or not after.ways.items() <= before.ways.items():
@@ -313,7 +323,7 @@ def _routes(before: Files, after: Files) -> list[str] | None:
     file = f"map {after.place.folder}/{PATHS}"
     updates = [f"{'set' if key in old else 'add'} {file} {key} {to}" for key, to in new.items() if old.get(key) != to]
     updates += [f"del {file} {key}" for key in old.keys() - new.keys()]
-    return updates if all(_TOLD.fullmatch(line) for line in updates) else None
+    return updates if all(_SAFE_COMMAND.fullmatch(line) for line in updates) else None
 
 
 def _changes(name: str, before: Slots, after: Slots) -> Iterator[str]:

@@ -16,7 +16,7 @@ from collections.abc import Collection, Mapping, Sequence, Set
 from pathlib import Path
 
 from component_base.pki import write_file, write_private
-from component_base.processes import birth, wait_for_foreign
+from component_base.processes import start_ticks, wait_for_pid
 from kube_proxy.entry import HTTP_PROXY_PID, SOCKET, http_proxy_pid
 from kube_proxy.http.haproxy import CONFIG, ROOT
 
@@ -27,18 +27,18 @@ MASTER_SOCKET = "master.sock"
 MAX_COMMANDS = 100
 KEPT_BYTES = 64 << 20
 _TAKEN = re.compile(r"frontend port-(\d+)\b.*cannot bind")
-PATIENCE_SECONDS, LOOK_SECONDS = 10.0, 0.02
+TIMEOUT_SECONDS, POLL_SECONDS = 10.0, 0.02
 
 
 class ProxyError(Exception):
     """An HAProxy operation failed. The message is one sentence, with the start of HAProxy's output."""
 
 
-class FilesRefused(ProxyError):
+class InvalidConfigError(ProxyError):
     pass
 
 
-class PortsTaken(ProxyError):
+class PortsInUseError(ProxyError):
     def __init__(self, ports: Collection[int]) -> None:
         super().__init__(f"other programs of this node use the ports {', '.join(map(str, sorted(ports)))}")
         self.ports = frozenset(ports)
@@ -56,7 +56,7 @@ class HaproxyProcess:
         return http_proxy_pid(self.folder)
 
     def _note(self, pid: int) -> None:
-        write_file(self._pid_file, f"{pid} {birth(pid)}\n".encode(), 0o644)
+        write_file(self._pid_file, f"{pid} {start_ticks(pid)}\n".encode(), 0o644)
 
     def write(self, texts: Mapping[str, str]) -> None:
         """Replaces these files. Only this user can read them, since some are private keys."""
@@ -72,11 +72,11 @@ class HaproxyProcess:
                 path.unlink(missing_ok=True)
 
     async def check(self) -> None:
-        """Raises FilesRefused if HAProxy cannot use its files."""
+        """Raises InvalidConfigError if HAProxy cannot use its files."""
         check = await self._run("-c")
         await asyncio.to_thread(check.wait)
         if check.returncode != 0:
-            raise FilesRefused(self.complaint() or "haproxy refuses its files")
+            raise InvalidConfigError(self.complaint() or "haproxy refuses its files")
 
     async def load(self) -> None:
         """Starts or reloads HAProxy. Validate the configuration with `check` first. Raises ProxyError."""
@@ -92,22 +92,22 @@ class HaproxyProcess:
             except OSError:
                 child.kill()  # nobody would find it
                 raise
-        for _ in range(int(PATIENCE_SECONDS / LOOK_SECONDS)):
+        for _ in range(int(TIMEOUT_SECONDS / POLL_SECONDS)):
             if await self.worker() not in ("", before):
                 return
             if taken := _TAKEN.findall((self.folder / LOG).read_text(errors="replace")):
-                raise PortsTaken(set(map(int, taken)))
-            await asyncio.sleep(LOOK_SECONDS)
-        late = f"haproxy did not begin with its new files within {PATIENCE_SECONDS:.0f} s"
+                raise PortsInUseError(set(map(int, taken)))
+            await asyncio.sleep(POLL_SECONDS)
+        late = f"haproxy did not begin with its new files within {TIMEOUT_SECONDS:.0f} s"
         raise ProxyError(f"{late}; {self.complaint()}")
 
     async def _master_listens(self) -> None:
         """HAProxy's master starts anew after each change of files. Until it is ready, it loses signals and commands."""
-        for _ in range(int(PATIENCE_SECONDS / LOOK_SECONDS) if (self.folder / MASTER_SOCKET).exists() else 0):
+        for _ in range(int(TIMEOUT_SECONDS / POLL_SECONDS) if (self.folder / MASTER_SOCKET).exists() else 0):
             with contextlib.suppress(ProxyError):
                 if "# workers" in await self.command("show proc", MASTER_SOCKET):
                     return
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(POLL_SECONDS)
 
     def complaint(self) -> str:
         """Returns the first alerts that HAProxy logged since its last start or reload."""
@@ -162,7 +162,7 @@ class HaproxyProcess:
             with contextlib.closing(writer):
                 writer.write(f"{line}\n".encode())
                 writer.write_eof()
-                async with asyncio.timeout(PATIENCE_SECONDS):
+                async with asyncio.timeout(TIMEOUT_SECONDS):
                     return (await reader.read()).decode().strip()
         except (OSError, TimeoutError) as error:
             raise ProxyError(f"haproxy does not answer: {error}") from error
@@ -170,7 +170,7 @@ class HaproxyProcess:
     async def ended(self) -> None:
         """Returns when the running process ends."""
         if pid := self.pid:
-            await wait_for_foreign(pid)
+            await wait_for_pid(pid)
         if self._child is not None:
             await asyncio.to_thread(self._child.wait)
             self._child = None

@@ -1,6 +1,6 @@
 -- What HAProxy's own rules cannot do: finds the rule that serves a request, and changes requests and answers as it says.
 --
--- `tables.py` writes the table of rules, with the names of `kubeclient/agreements/routes.py`. It is read as data:
+-- `tables.py` writes the table of rules, with the names of `kubeclient/contracts/routes.py`. It is read as data:
 -- nothing in it can call a function. Loops over what a client sends are bounded by the table or a constant.
 
 local file = assert(io.open(os.getenv("ROUTES")))

@@ -21,13 +21,13 @@ from component_base.hosts import authority
 from component_base.pki import CertificateAuthority, Usage
 from component_base.tasks import spawn, wait_at_most
 from kube_proxy.http import haproxy
-from kube_proxy.http.haproxy import CONFIG, DEFAULT, Files, HaproxySetup
-from kube_proxy.http.process import FilesRefused, HaproxyProcess, PortsTaken, ProxyError, worker_identity
-from kube_proxy.http.tls import CheckedTls
+from kube_proxy.http.haproxy import CONFIG, DEFAULT, HaproxyConfig, HaproxySetup
+from kube_proxy.http.process import HaproxyProcess, InvalidConfigError, PortsInUseError, ProxyError, worker_identity
+from kube_proxy.http.tls import BackendTlsProxy
 from kube_proxy.rules.service_map import endpoints_by_port, usable
 from kube_proxy.views import EndpointSlice, service_of
-from kubeclient.agreements.routes import NAMESPACE, TYPE, RouteBackend, RoutesDocument, unpack
-from kubeclient.informer import Informer, Informers, Source
+from kubeclient.contracts.routes import NAMESPACE, TYPE, RouteBackend, RoutesDocument, unpack
+from kubeclient.informer import Informer, InformerFactory, ListerWatcher
 from kubeclient.views import Meta
 
 log = logging.getLogger(__name__)
@@ -41,7 +41,7 @@ class Secret(msgspec.Struct, frozen=True):
     data: dict[str, str] = {}
 
 
-def published(client: Source, clock: Clock) -> Informer[Secret]:
+def route_secrets_informer(client: ListerWatcher, clock: Clock) -> Informer[Secret]:
     """Returns an informer for the Secrets that contain routes; nodes may read no others."""
     return Informer(client, f"/api/v1/namespaces/{NAMESPACE}/secrets", Secret, clock, {"fieldSelector": f"type={TYPE}"})
 
@@ -50,17 +50,22 @@ class HttpProxy:
     """Reconciles this node's HAProxy with the published routes and EndpointSlices."""
 
     def __init__(
-        self, routes: Informer[Secret], informers: Informers, process: HaproxyProcess, place: HaproxySetup, clock: Clock
+        self,
+        routes: Informer[Secret],
+        informers: InformerFactory,
+        process: HaproxyProcess,
+        place: HaproxySetup,
+        clock: Clock,
     ) -> None:
         self._secrets = routes
         self._slices = informers.of("/apis/discovery.k8s.io/v1/endpointslices", EndpointSlice)
         self._process = process
         self._place = place
         self._clock = clock
-        self._checked_tls = CheckedTls(place, self._endpoints)
+        self._checked_tls = BackendTlsProxy(place, self._endpoints)
         self._dirty = asyncio.Event()
         #: What the running process has read or was told; None if it has to read its files.
-        self._applied: Files | None = None
+        self._applied: HaproxyConfig | None = None
         self._is_needed = False
         #: By the Secret's key; None if it has no right document.
         self._known: dict[str, tuple[Secret, RoutesDocument | None]] = {}
@@ -84,7 +89,7 @@ class HttpProxy:
         self._has_new_routes = True
         self._dirty.set()
 
-    async def run(self, informers: Informers) -> None:
+    async def run(self, informers: InformerFactory) -> None:
         """Runs the sync loop until cancelled. The caller runs `informers`."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._secrets.run())
@@ -143,7 +148,7 @@ class HttpProxy:
             return
         try:
             await self._take(documents)
-        except FilesRefused as error:
+        except InvalidConfigError as error:
             refused = await self._refused_of(documents)
             if not refused:
                 raise
@@ -155,7 +160,9 @@ class HttpProxy:
 
     async def _take(self, documents: Sequence[RoutesDocument], taken: frozenset[int] = frozenset()) -> None:
         """Without the listeners on `taken` ports, which are tried again with the next change of routes."""
-        desired = haproxy.files(documents, self._targets, replace(self._place, taken=taken), self._applied or Files())
+        desired = haproxy.files(
+            documents, self._targets, replace(self._place, taken=taken), self._applied or HaproxyConfig()
+        )
         self._backends = {}
         for name, way in {**(self._applied or desired).ways, **desired.ways}.items():
             self._backends.setdefault(f"{way.backend.namespace}/{way.backend.service}", []).append(name)
@@ -166,7 +173,7 @@ class HttpProxy:
             await self._checked_tls.serve(desired.ways.values())
             if self._moved:
                 self._dirty.set()  # more places are needed
-        except PortsTaken as error:
+        except PortsInUseError as error:
             if error.ports <= taken:
                 raise
             log.error("Some listeners are left out until the next change of routes: %s", error)
@@ -180,7 +187,7 @@ class HttpProxy:
             trial.write({**files.texts, CONFIG: files.config(), **self._default_certificate(trial.folder)})
             await trial.check()
             return set()
-        except FilesRefused:
+        except InvalidConfigError:
             middle = len(documents) // 2
             if not middle:
                 return set(documents)
@@ -188,7 +195,7 @@ class HttpProxy:
         finally:
             shutil.rmtree(trial.folder, ignore_errors=True)
 
-    async def _apply(self, wanted: Files, told: list[str] | None) -> None:
+    async def _apply(self, wanted: HaproxyConfig, told: list[str] | None) -> None:
         """`told` are the commands for the running process; None if it has to read its files."""
         texts: dict[str, str] = {}
         if told is None:
@@ -204,10 +211,10 @@ class HttpProxy:
         if texts:
             await asyncio.to_thread(self._process.forget, {*texts, DEFAULT})
 
-    async def _begin(self, wanted: Files) -> Files:
+    async def _begin(self, wanted: HaproxyConfig) -> HaproxyConfig:
         """Lets HAProxy read its files. That can take seconds, and the present worker hears of endpoints meanwhile."""
 
-        async def load() -> Files:
+        async def load() -> HaproxyConfig:
             await self._process.check()
             # A quick roll-out can replace all endpoints while the files are read.
             newest = wanted.moved(self._moved, self._targets)
@@ -262,8 +269,10 @@ class HttpProxy:
         return {DEFAULT: (pair.certificate + pair.key).decode()}
 
 
-def on_node(folder: Path, client: Source, informers: Informers, clock: Clock, v6: bool = False) -> HttpProxy:
+def create_http_proxy(
+    folder: Path, client: ListerWatcher, informers: InformerFactory, clock: Clock, v6: bool = False
+) -> HttpProxy:
     """Creates this node's ingress proxy. Call it before the informers run."""
     user, group = worker_identity()
     place = HaproxySetup(str(folder), os.cpu_count() or 1, user, group, v6=v6)
-    return HttpProxy(published(client, clock), informers, HaproxyProcess(folder), place, clock)
+    return HttpProxy(route_secrets_informer(client, clock), informers, HaproxyProcess(folder), place, clock)

@@ -14,9 +14,9 @@ from itertools import chain
 from msgspec import Struct
 from msgspec.structs import asdict, replace
 
-from kubeclient.agreements import routes
-from kubeclient.agreements.host_names import EVERY_NAMESPACE, HostClaim, trusted_namespaces
-from kubeclient.agreements.host_names import pattern as host_pattern
+from kubeclient.contracts import routes
+from kubeclient.contracts.host_names import EVERY_NAMESPACE, HostClaim, trusted_namespaces
+from kubeclient.contracts.host_names import pattern as host_pattern
 
 TABLE, PATHS = "routes.table", "paths.map"
 #: Ends a whole path in the map, where a prefix ends with `/`. No request that is served has it in its path.
@@ -37,7 +37,7 @@ _HOST = re.compile(r"[A-Za-z0-9.-]+")
 _SPACES = re.compile(r"\\(\s)|(\\.)|(\s)", re.DOTALL)
 
 
-class Way(Struct, frozen=True):
+class BackendSection(Struct, frozen=True):
     """How requests reach the endpoints of a Service: a backend section of HAProxy. Times are in milliseconds.
 
     `limit` is for all attempts together.
@@ -61,20 +61,20 @@ Port = dict[str, routes.ProxyListener]
 
 
 @dataclass(frozen=True, slots=True)
-class Tables:
+class RoutingTables:
     ports: dict[int, Port]
     #: Port -> the one whose rules it has: ports with the same sites share them.
     twins: dict[int, int] = field(default_factory=dict)
     #: By name.
     files: dict[str, str] = field(default_factory=dict)
     #: By the name of the section.
-    ways: dict[str, Way] = field(default_factory=dict)
-    users: set[routes.Users] = field(default_factory=set)
+    ways: dict[str, BackendSection] = field(default_factory=dict)
+    users: set[routes.BasicAuthUsers] = field(default_factory=set)
 
 
-def tables(documents: Iterable[routes.RoutesDocument], folder: str) -> Tables:
+def tables(documents: Iterable[routes.RoutesDocument], folder: str) -> RoutingTables:
     documents = list(documents)
-    made, claims = Tables(merged(documents)), _claims_by_port(documents)
+    made, claims = RoutingTables(merged(documents)), _claims_by_port(documents)
     paths: dict[str, str] = {}
     ports: dict[int, object] = {}
     patterns: set[str] = set()
@@ -117,7 +117,7 @@ def tables(documents: Iterable[routes.RoutesDocument], folder: str) -> Tables:
     return made
 
 
-def client_checks(port: Port) -> dict[routes.ClientCheck | None, str]:
+def client_checks(port: Port) -> dict[routes.ClientCertValidation | None, str]:
     """Names the TLS terminators of a port's HTTP listeners: one for each way to verify clients.
 
     Each has a socket of its own, with its own CA bundle and session ticket keys. So neither a certificate nor a resumed
@@ -171,7 +171,9 @@ def _joined(listeners: Sequence[routes.ProxyListener]) -> routes.ProxyListener:
     for site in (site for one in listeners for site in one.sites):
         parts.setdefault((site.host, site.one_label), []).append(site.rules)
     sites = tuple(
-        routes.Site(host, tuple(sorted(chain(*some), key=lambda rule: rule.rank)) if some[1:] else some[0], one_label)
+        routes.VirtualHost(
+            host, tuple(sorted(chain(*some), key=lambda rule: rule.rank)) if some[1:] else some[0], one_label
+        )
         for (host, one_label), some in parts.items()
     )
     certificates = tuple(chain(*(one.certificates for one in listeners)))
@@ -208,13 +210,13 @@ def _content(port: Port) -> object:
     return is_shared(port), frozenset((host, frozenset(one.sites), one.namespaces) for host, one in port.items())
 
 
-def _site(rules: Sequence[routes.RouteRule], ways: dict[str, Way]) -> dict[str, object]:
+def _site(rules: Sequence[routes.RouteRule], ways: dict[str, BackendSection]) -> dict[str, object]:
     """The rules by the paths that lead to them; `number` is their order."""
     kinds: dict[str, dict[str, list[object]]] = {"exact": {}, "prefix": {}}
     others: list[object] = []
     for number, rule in enumerate(rules):
         path = rule.path.rstrip("/") if rule.kind == "prefix" else rule.path
-        entry = {**asdict(rule), "path": path, "number": number, "way": _way(rule, ways)}
+        entry = {**asdict(rule), "path": path, "number": number, "way": _add_backend_sections(rule, ways)}
         entry["protects"] = _protects(rule)
         (kinds[rule.kind].setdefault(path, []) if rule.kind in kinds else others).append(entry)
     longest = max((len(path.encode()) for path in kinds["prefix"]), default=0)
@@ -226,19 +228,21 @@ def _protects(rule: routes.RouteRule) -> bool:
     admission = rule.filters.admission if rule.filters is not None else None
     if admission is not None and admission.restricts_clients:
         return True
-    return all(share.backend in (routes.ABSENT, routes.NOBODY) for share in rule.shares)
+    return all(share.backend in (routes.ABSENT, routes.INVALID_BACKEND) for share in rule.shares)
 
 
-def _way(rule: routes.RouteRule, ways: dict[str, Way]) -> str:
+def _add_backend_sections(rule: routes.RouteRule, ways: dict[str, BackendSection]) -> str:
     """Notes the sections that the rule needs. The result is the part of their names that tells its ways from others."""
     request, attempt = (round(seconds * 1000) for seconds in (rule.request_timeout, rule.backend_timeout))
     timeout = min(filter(None, (request, attempt)), default=0)
     errors = rule.filters.errors if rule.filters is not None else None
     # Also what the proxy itself answers, such as 503, has to come from a section behind that of the pages.
     limit = (request or MAX_MILLISECONDS) if errors is not None else request if rule.retry is not None else 0
-    made = Way(routes.NOBODY, timeout, rule.retry, limit, round(rule.connect_timeout * 1000), text(rule.cookie))
-    name = "" if made == Way(routes.NOBODY) else f":{digest(repr(made))}"
-    for share in (one for one in rule.shares if one.backend != routes.NOBODY):
+    made = BackendSection(
+        routes.INVALID_BACKEND, timeout, rule.retry, limit, round(rule.connect_timeout * 1000), text(rule.cookie)
+    )
+    name = "" if made == BackendSection(routes.INVALID_BACKEND) else f":{digest(repr(made))}"
+    for share in (one for one in rule.shares if one.backend != routes.INVALID_BACKEND):
         section = backend_name(share.backend) + name
         ways[f"{section}{EACH}" if limit else section] = replace(made, backend=share.backend)
     for filters in filter(None, (rule.filters, *(share.filters for share in rule.shares))):
@@ -246,7 +250,7 @@ def _way(rule: routes.RouteRule, ways: dict[str, Way]) -> str:
         others += [filters.errors.backend] if filters.errors is not None else []
         if filters.admission is not None and filters.admission.auth is not None:
             others.append(filters.admission.auth.backend)
-        ways.update((backend_name(one), Way(one)) for one in others)
+        ways.update((backend_name(one), BackendSection(one)) for one in others)
     return name
 
 
@@ -288,7 +292,7 @@ def lua(value: object) -> str:
             return f'"{_UNUSUAL.sub(lambda one: b"%c%03d" % (92, one[0][0]), value.encode()).decode()}"'
         case routes.RouteBackend():
             return lua(backend_name(value))
-        case routes.Users():
+        case routes.BasicAuthUsers():
             others = dict(line.split(":") for line in value.lines if routes.APR1 in line)
             costs = {line.partition(":")[0]: routes.hash_milliseconds(line) for line in value.lines}
             return lua({"list": digest(repr(value)), "apr1": others, "costs": costs, "namespace": value.namespace})
@@ -311,7 +315,7 @@ def text(value: str) -> str:
 
 def backend_name(backend: routes.RouteBackend) -> str:
     """Returns the name of a backend's HAProxy section. It is unique, since no part contains a colon."""
-    if backend == routes.NOBODY:
+    if backend == routes.INVALID_BACKEND:
         return "status-500"
     if backend.tls is not None and not _HOST.fullmatch(backend.tls.host):
         raise ValueError(f"{backend.tls.host[:80]!r} is no host name")

@@ -16,11 +16,11 @@ from itertools import count
 from pathlib import Path
 from typing import Any
 
-from component_base.troubles import Troubles
+from component_base.error_isolation import ErrorIsolator
 from kube_proxy.http.haproxy import BACKEND_CIPHERS, ROOT, HaproxySetup, Targets
-from kube_proxy.http.tables import Way, digest
-from kube_proxy.policies.announcements import bound
-from kubeclient.agreements.routes import BackendTls, RouteBackend
+from kube_proxy.http.tables import BackendSection, digest
+from kube_proxy.policies.announcements import bind_private_socket
+from kubeclient.contracts.routes import BackendTls, RouteBackend
 from serving.byte_streams import ClientStream, dial
 from serving.splice import splice
 
@@ -28,14 +28,14 @@ log = logging.getLogger(__name__)
 CONNECT_SECONDS = 5.0
 
 
-class CheckedTls:
+class BackendTlsProxy:
     def __init__(self, place: HaproxySetup, endpoints: Targets) -> None:
         self._place = place
         self._endpoints = endpoints
         self._servers: dict[str, asyncio.Server] = {}
-        self._troubles = Troubles("TLS to applications")
+        self._troubles = ErrorIsolator("TLS to applications")
 
-    async def serve(self, ways: Iterable[Way]) -> None:
+    async def serve(self, ways: Iterable[BackendSection]) -> None:
         """Opens and closes Unix listeners to match these backends. HAProxy's files must already be written."""
         wanted = {way.socket: (way.backend, tls) for way in ways if (tls := way.backend.tls) is not None and tls.names}
         for name in self._servers.keys() - wanted.keys():
@@ -52,7 +52,7 @@ class CheckedTls:
                 if backend.protocol != "tcp":
                     context.set_alpn_protocols(["h2" if backend.protocol == "h2c" else "http/1.1"])
                 path = Path(self._place.folder, ROOT, f"{name}.sock")
-                listener = bound(path)
+                listener = bind_private_socket(path)
                 if self._place.user:
                     shutil.chown(path, self._place.user)
                 lead = partial(self._lead, backend, tls, context, count())
@@ -66,7 +66,7 @@ class CheckedTls:
             try:
                 async with asyncio.timeout(CONNECT_SECONDS):
                     far = await dial(host.strip("[]"), int(port), context, tls.host)
-                if is_one_of(tls.names, far.peer_certificate().get("subjectAltName", ())):
+                if matches_san(tls.names, far.peer_certificate().get("subjectAltName", ())):
                     return await splice(ClientStream(near), far)  # HAProxy parses HTTP; this only adds TLS
                 far.close()
                 log.debug("the certificate of %s:%s has none of the names %s", host, port, ", ".join(tls.names))
@@ -75,7 +75,7 @@ class CheckedTls:
         near[1].close()
 
 
-def is_one_of(names: Iterable[str], certified: Iterable[tuple[str, str]]) -> bool:
+def matches_san(names: Iterable[str], certified: Iterable[tuple[str, str]]) -> bool:
     """Returns whether any of `names` matches a certificate's SANs, given as (type, value). A wildcard such as
     `*.example.com` matches one label.
     """

@@ -10,10 +10,10 @@ import struct
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 
-from kube_proxy.dumps import FAMILIES, nested, number, text, value, verdict
+from kube_proxy.intervals import Span, joined, span
 from kube_proxy.netlink import sets
-from kube_proxy.netlink.sets import KINDS, PORT, PROTOCOLS, AnonymousSet, SetField, UnknownWordsError
-from kube_proxy.spans import Span, joined, span
+from kube_proxy.netlink.sets import KINDS, PORT, PROTOCOLS, AnonymousSet, SetField, UnsupportedSyntaxError
+from kube_proxy.netlink_messages import FAMILIES, nested, number, text, value, verdict
 
 #: Registers have 16 bytes. The second and third field of a concatenation follow the first one in parts of four bytes.
 _VERDICT, _FIRST, _SECOND, _LAST = 0, 1, 2, 4
@@ -91,7 +91,7 @@ def _addresses(words: str, v6: bool) -> Span:
         return int(ipaddress.ip_address(first)), int(ipaddress.ip_address(last))
     found = span(words, v6)
     if found is None:
-        raise UnknownWordsError(words)
+        raise UnsupportedSyntaxError(words)
     return found
 
 
@@ -179,7 +179,7 @@ _WORDS: list[tuple[re.Pattern[str], Callable[[NftRule, re.Match[str]], None]]] =
 
 
 def translate(words: str, v6: bool, numbers: Iterator[int]) -> NftRule:
-    """Compiles a rule in nft syntax to kernel expressions. Raises `UnknownWordsError` for syntax that only nft(8)
+    """Compiles a rule in nft syntax to kernel expressions. Raises `UnsupportedSyntaxError` for syntax that only nft(8)
     supports.
     """
     rule, rest = NftRule(v6, numbers), words
@@ -190,5 +190,5 @@ def translate(words: str, v6: bool, numbers: Iterator[int]) -> NftRule:
                 rest = rest[found.end() :]
                 break
         else:
-            raise UnknownWordsError(words)
+            raise UnsupportedSyntaxError(words)
     return rule

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 
-from kube_proxy.dumps import attribute, nested, number, text, value, verdict
+from kube_proxy.netlink_messages import attribute, nested, number, text, value, verdict
 
 ANONYMOUS, CONSTANT, INTERVAL, MAP, TIMEOUT, DYNAMIC = 0x1, 0x2, 0x4, 0x8, 0x10, 0x20
 _VERDICT = 0xFFFFFF00  # NFT_DATA_VERDICT
@@ -25,7 +25,7 @@ PROTOCOLS = {"tcp": socket.IPPROTO_TCP, "udp": socket.IPPROTO_UDP, "sctp": socke
 Encode = Callable[[str], bytes]
 
 
-class UnknownWordsError(ValueError):
+class UnsupportedSyntaxError(ValueError):
     """We cannot encode this expression; nft(8) can."""
 
 
@@ -70,7 +70,7 @@ def _kind(words: str) -> SetField:
 
 
 @dataclass(frozen=True, slots=True)
-class Declaration:
+class SetDeclaration:
     """The key and value types of an nftables set or map. `values` is None for sets and () for verdict maps."""
 
     keys: tuple[SetField, ...]
@@ -79,12 +79,12 @@ class Declaration:
 
 
 @lru_cache(maxsize=1024)
-def declared(words: str) -> Declaration:
+def parse_declaration(words: str) -> SetDeclaration:
     """Reads `set NAME { type … ; }` and its like."""
     body = words.partition("{")[2]
     keys, _, values = body.partition(";")[0].strip().partition(" ")[2].partition(" : ")
     timeout = re.search(r"timeout (\d+)s", body)
-    return Declaration(
+    return SetDeclaration(
         tuple(_kind(one.strip()) for one in keys.split(" . ")),
         None if not values else () if values == "verdict" else tuple(_kind(one.strip()) for one in values.split(" . ")),
         int(timeout[1]) if timeout else 0,
@@ -92,12 +92,12 @@ def declared(words: str) -> Declaration:
 
 
 def new_set(table: str, name: str, words: str, identity: int) -> bytes:
-    """Encodes the message that creates a set or map. Raises `UnknownWordsError` for map types that only nft(8)
+    """Encodes the message that creates a set or map. Raises `UnsupportedSyntaxError` for map types that only nft(8)
     supports.
     """
-    found = declared(words)
+    found = parse_declaration(words)
     if " typeof " in words or found.values:
-        raise UnknownWordsError(words)
+        raise UnsupportedSyntaxError(words)
     flags = MAP if found.values is not None else 0
     more = b""
     if found.timeout_seconds:
@@ -124,7 +124,7 @@ def _joined(kinds: Sequence[SetField], words: str) -> bytes:
 
 def elements(table: str, name: str, words: str, wanted: Mapping[str, str]) -> Iterator[bytes]:
     """The bodies of the messages that add elements to a set with this declaration, or delete them."""
-    found, pairs = declared(words), list(wanted.items())
+    found, pairs = parse_declaration(words), list(wanted.items())
     for start in range(0, len(pairs), _ELEMENTS):
         listed = []
         for key, content in pairs[start : start + _ELEMENTS]:

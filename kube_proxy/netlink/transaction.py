@@ -6,12 +6,12 @@ import struct
 from collections.abc import Iterator
 from contextlib import suppress
 
-from kube_proxy.dumps import ERROR, FAMILIES, NETFILTER, answers, connect, nested, text
 from kube_proxy.netlink import sets
 from kube_proxy.netlink.rules import translate
-from kube_proxy.netlink.sets import UnknownWordsError
+from kube_proxy.netlink.sets import UnsupportedSyntaxError
+from kube_proxy.netlink_messages import ERROR, FAMILIES, NETFILTER, connect, nested, read_responses, text
 from kube_proxy.nft import NftError
-from kube_proxy.rules.draft import TableChange
+from kube_proxy.rules.desired_table import TableChange
 
 _SUBSYSTEM = 10  # NFNL_SUBSYS_NFTABLES
 _BEGIN, _END = 0x10, 0x11
@@ -29,14 +29,14 @@ Message = tuple[int, bytes]
 
 def messages(table: str, change: TableChange, v6: bool) -> Iterator[Message]:
     """Yields the netlink messages for a table change, in the order of `kube_proxy.rules.transaction`. Raises
-    `UnknownWordsError`.
+    `UnsupportedSyntaxError`.
     """
     numbers = itertools.count(1)
     for name, words in change.new_sets.items():
         yield _NEW_SET, sets.new_set(table, name, words, next(numbers))
     for name, rules in change.chains.items():
         if rules and rules[0].startswith("{"):
-            raise UnknownWordsError(rules[0])
+            raise UnsupportedSyntaxError(rules[0])
         yield _NEW_CHAIN, text(1, table) + text(3, name)
     for name in change.refilled:
         yield _DELETE_RULES, text(1, table) + text(2, name)
@@ -65,7 +65,7 @@ def _rule(table: str, chain: str, words: str, v6: bool, numbers: Iterator[int]) 
     yield _NEW_RULE, text(1, table) + text(2, chain) + nested(4, *rule.expressions)
 
 
-class TableSocket:
+class NftablesSocket:
     """A netlink socket for nftables transactions, in the network namespace of the thread that first uses it.
 
     It stays open, since closing would block until the kernel has freed what the last change removed.
@@ -82,7 +82,7 @@ class TableSocket:
         head = struct.pack("!BBH", FAMILIES[family], 0, 0)
         try:
             found = [(kind, head + body) for kind, body in messages(table, change, family == "ip6")]
-        except UnknownWordsError:
+        except UnsupportedSyntaxError:
             return False
         frame = struct.pack("!BBH", socket.AF_UNSPEC, 0, _SUBSYSTEM)
         packet = b"".join(
@@ -104,7 +104,7 @@ class TableSocket:
             with suppress(PermissionError):  # in a container without the host's rights; then the system's limit holds
                 self._socket.setsockopt(socket.SOL_SOCKET, _SEND_BUFFER, 2 * len(packet))
         self._socket.send(packet)
-        for kind, number, _ in answers(self._socket):
+        for kind, number, _ in read_responses(self._socket):
             if kind == ERROR and number == last:
                 return
 

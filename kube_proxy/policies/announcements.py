@@ -33,11 +33,11 @@ async def serve(path: Path, announce: Callable[[PodAddress], Awaitable[bool]]) -
             await writer.drain()
         writer.close()
 
-    async with await asyncio.start_unix_server(answer, sock=bound(path), limit=LINE_BYTES) as server:
+    async with await asyncio.start_unix_server(answer, sock=bind_private_socket(path), limit=LINE_BYTES) as server:
         await server.serve_forever()
 
 
-def bound(path: Path) -> socket.socket:
+def bind_private_socket(path: Path) -> socket.socket:
     """Returns a bound Unix socket with mode 0600. Nobody can connect until a server listens."""
     path.unlink(missing_ok=True)
     found = socket.socket(socket.AF_UNIX)

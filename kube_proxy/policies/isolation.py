@@ -14,10 +14,10 @@ from kube_proxy.policies import matches
 from kube_proxy.policies.peers import PeerSets
 from kube_proxy.policies.table import EGRESS, INGRESS, ITSELF
 from kube_proxy.policies.views import NetworkPolicy, NetworkPolicyRule, PodAddress
-from kube_proxy.rules.base import Network
-from kube_proxy.rules.draft import Draft
+from kube_proxy.rules.base import NetworkConfig
+from kube_proxy.rules.desired_table import DesiredTable
 from kube_proxy.rules.ruleset import NAME_LIMIT
-from kubeclient.selections import Selections
+from kubeclient.selector_index import SelectorIndex
 
 #: The names of directions in policies, and the map for each.
 MAPS = {"Ingress": INGRESS, "Egress": EGRESS}
@@ -37,7 +37,7 @@ class PolicyInUse:
 
 
 @dataclass(slots=True, eq=False)
-class Isolated:
+class IsolatedPod:
     """A pod of this node. `decided_by` has the chains of its policies, by direction."""
 
     pod: PodAddress
@@ -55,28 +55,28 @@ class PolicyChain:
     users: int = 0
 
 
-class Isolation:
+class PodIsolation:
     """Maintains the nftables chains of the NetworkPolicies that select this node's pods."""
 
-    def __init__(self, draft: Draft, network: Network, peers: PeerSets) -> None:
+    def __init__(self, draft: DesiredTable, network: NetworkConfig, peers: PeerSets) -> None:
         self._draft = draft
         self._network = network
         self._peers = peers
         #: By namespace and name.
         self._policies: dict[str, dict[str, PolicyInUse]] = {}
         #: The names of policies, by namespace.
-        self._selections = Selections[str]()
-        self._pods: dict[str, dict[str, Isolated]] = {}
+        self._selections = SelectorIndex[str]()
+        self._pods: dict[str, dict[str, IsolatedPod]] = {}
         self._verdicts: dict[tuple[str, ...], PolicyChain] = {}
         self._made: Counter[str] = Counter()
         #: Pods whose policies have changed since the rules were last read.
-        self._undecided: dict[Isolated, None] = {}
+        self._undecided: dict[IsolatedPod, None] = {}
         draft.settle = self._settle
 
     def put_pod(self, pod: PodAddress) -> None:
         """Adds a local pod, or updates a pod whose IPs are unchanged."""
         namespace, name = pod.metadata.namespace, pod.metadata.name
-        found = self._pods.setdefault(namespace, {}).setdefault(name, Isolated(pod))
+        found = self._pods.setdefault(namespace, {}).setdefault(name, IsolatedPod(pod))
         found.pod = pod
         self._select(found, set(self._selections.matching(namespace, pod.metadata.labels)))
 
@@ -87,7 +87,7 @@ class Isolation:
             self._decide(found, {})  # at once, since another pod may get the address
             self._undecided.pop(found)
 
-    def _select(self, found: Isolated, names: set[str]) -> None:
+    def _select(self, found: IsolatedPod, names: set[str]) -> None:
         policies = self._policies.get(found.pod.metadata.namespace, {})
         for name in names - found.policies:
             policies[name].users += 1
@@ -188,7 +188,7 @@ class Isolation:
                 known[key] = {way: tuple(sorted((c[way] for c in chains if way in c), key=_number)) for way in MAPS}
             self._decide(found, known[key])
 
-    def _decide(self, found: Isolated, chains: Mapping[str, tuple[str, ...]]) -> None:
+    def _decide(self, found: IsolatedPod, chains: Mapping[str, tuple[str, ...]]) -> None:
         pod = found.pod
         for direction, where in MAPS.items():
             wanted, current = chains.get(direction, ()), found.decided_by.get(direction, ())

@@ -3,8 +3,8 @@
 import ipaddress
 from collections.abc import Callable, Iterable, Sequence
 
+from kube_proxy.intervals import Span, joined, span, without
 from kube_proxy.policies.views import IPBlock, Port
-from kube_proxy.spans import Span, joined, span, without
 
 PROTOCOLS = ("TCP", "UDP", "SCTP")
 

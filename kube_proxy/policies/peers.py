@@ -10,9 +10,9 @@ from dataclasses import dataclass, field
 import msgspec
 
 from kube_proxy.policies.views import Peer, PodAddress
-from kube_proxy.rules.base import Network
-from kube_proxy.rules.draft import Draft
-from kubeclient.selections import Selections
+from kube_proxy.rules.base import NetworkConfig
+from kube_proxy.rules.desired_table import DesiredTable
+from kubeclient.selector_index import SelectorIndex
 from kubeclient.views import LabelSelector
 
 Labels = dict[str, str]
@@ -40,7 +40,9 @@ class NamedPort:
 
 
 class PeerSets:
-    def __init__(self, draft: Draft, network: Network, pods: Mapping[str, Mapping[str, PodAddress]]) -> None:
+    def __init__(
+        self, draft: DesiredTable, network: NetworkConfig, pods: Mapping[str, Mapping[str, PodAddress]]
+    ) -> None:
         """`pods` are all pods with addresses, by namespace and name; their owner keeps them up to date."""
         self._draft = draft
         self._network = network
@@ -50,7 +52,7 @@ class PeerSets:
         #: The groups that select namespaces.
         self._wide: dict[str, PeerPods] = {}
         #: All groups whose scope has a namespace, by its name.
-        self._around = Selections[PeerPods]()
+        self._around = SelectorIndex[PeerPods]()
         self._ports: dict[tuple[str, str], NamedPort] = {}
         #: All pods with a label, by namespace, key and value of the label, and the pod's name.
         self._labelled: defaultdict[tuple[str, str, str], dict[str, PodAddress]] = defaultdict(dict)

@@ -6,21 +6,21 @@ address belongs to the pod that got it last, since the old pod may still be in t
 
 import msgspec
 
-from kube_proxy.policies.isolation import Isolation
+from kube_proxy.policies.isolation import PodIsolation
 from kube_proxy.policies.peers import PeerSets
 from kube_proxy.policies.views import PodAddress
-from kube_proxy.rules.base import Network
-from kube_proxy.rules.draft import Draft
+from kube_proxy.rules.base import NetworkConfig
+from kube_proxy.rules.desired_table import DesiredTable
 
 
-class Pods:
-    def __init__(self, draft: Draft, network: Network) -> None:
+class PodIPTracker:
+    def __init__(self, draft: DesiredTable, network: NetworkConfig) -> None:
         #: All pods with an address, by namespace and name.
         self._known: dict[str, dict[str, PodAddress]] = {}
         self._holders: dict[str, tuple[str, str]] = {}
         self._network = network
         self.peers = PeerSets(draft, network, self._known)
-        self.isolation = Isolation(draft, network, self.peers)
+        self.isolation = PodIsolation(draft, network, self.peers)
 
     def put(self, pod: PodAddress) -> None:
         namespace, name = pod.metadata.namespace, pod.metadata.name

@@ -12,17 +12,17 @@ import msgspec
 
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
+from component_base.error_isolation import ErrorIsolator
 from component_base.processes import text_of
 from component_base.tasks import wait_at_most
-from component_base.troubles import Troubles
 from kube_proxy.nft import ChangeTable, Nft, NftError, TableWriter
 from kube_proxy.policies import table
-from kube_proxy.policies.pods import Pods
+from kube_proxy.policies.pods import PodIPTracker
 from kube_proxy.policies.views import NetworkPolicy, PodAddress
-from kube_proxy.rules.base import Network
-from kube_proxy.rules.draft import Draft
+from kube_proxy.rules.base import NetworkConfig
+from kube_proxy.rules.desired_table import DesiredTable
 from kubeclient.failures import failures
-from kubeclient.informer import Informer, Source, wait_synced
+from kubeclient.informer import Informer, ListerWatcher, wait_synced
 from kubeclient.views import Namespace
 
 log = logging.getLogger(__name__)
@@ -34,18 +34,23 @@ NAMESPACES = "/api/v1/namespaces"
 PAUSE_SECONDS = 0.02
 RETRY_SECONDS = 5.0
 #: A new cluster writes this node's rights while the proxy starts. Pods wait meanwhile, or they would start unprotected.
-EARLY_REFUSALS, EARLY_RETRY_SECONDS = 40, 0.25
-LOOK_SECONDS = 30.0
+STARTUP_DENIALS, EARLY_RETRY_SECONDS = 40, 0.25
+RESYNC_SECONDS = 30.0
 #: The kubelet sets it to 1. Otherwise packets between two pods of a node pass no rules.
-BRIDGE_SWITCH = Path("/proc/sys/net/bridge/bridge-nf-call-iptables")
+BRIDGE_SYSCTL = Path("/proc/sys/net/bridge/bridge-nf-call-iptables")
 
 
-class PolicyService:
+class NetworkPolicyController:
     def __init__(
-        self, client: Source, kernel: Nft, network: Network, clock: Clock, change_table: ChangeTable | None = None
+        self,
+        client: ListerWatcher,
+        kernel: Nft,
+        network: NetworkConfig,
+        clock: Clock,
+        change_table: ChangeTable | None = None,
     ) -> None:
         self._client = client
-        self._troubles = Troubles("NetworkPolicies")
+        self._troubles = ErrorIsolator("NetworkPolicies")
         self._writer = TableWriter(kernel, network, table.TABLE, change_table)
         self._network = network
         self._clock = clock
@@ -58,7 +63,7 @@ class PolicyService:
         self._announced: dict[str, PodAddress] = {}
         #: Callers that wait until the kernel has the present rules.
         self._waiting: list[asyncio.Event] = []
-        self._pods: Pods | None = None
+        self._pods: PodIPTracker | None = None
 
     async def announce(self, pod: PodAddress) -> bool:
         """Returns when the kernel has the rules for a new pod of this node, and whether there are any policies."""
@@ -104,7 +109,7 @@ class PolicyService:
                     self._started.clear()
                 return
             except StatusError as error:
-                if error.code == 403 and (refusals := refusals + 1) <= EARLY_REFUSALS:
+                if error.code == 403 and (refusals := refusals + 1) <= STARTUP_DENIALS:
                     await self._clock.sleep(EARLY_RETRY_SECONDS)
                     continue
                 if error.code in (403, 404) and not self._started.is_set():
@@ -123,19 +128,19 @@ class PolicyService:
                 watches = [group.create_task(one.run()) for one in (namespaces, pods)]
                 await wait_synced([namespaces, pods])
                 draft = self._prepare(namespaces, pods)
-                if text_of(BRIDGE_SWITCH) != "1":
-                    log.error("NetworkPolicies do not hold between pods of this node, since %s is not 1", BRIDGE_SWITCH)
+                if text_of(BRIDGE_SYSCTL) != "1":
+                    log.error("NetworkPolicies do not hold between pods of this node, since %s is not 1", BRIDGE_SYSCTL)
                 await self._keep(draft)
                 for watch in watches:
                     watch.cancel()
         finally:
             self._pods = None
 
-    def _prepare(self, namespaces: Informer[Namespace], pods: Informer[PodAddress]) -> Draft:
+    def _prepare(self, namespaces: Informer[Namespace], pods: Informer[PodAddress]) -> DesiredTable:
         """A table for all pods and policies known now. From then on, it follows their changes."""
         self._writer.is_there = False
         draft = table.prepare(self._network)
-        self._pods = current = Pods(draft, self._network)
+        self._pods = current = PodIPTracker(draft, self._network)
         namespaces.add_key_handler(lambda name: self._on_namespace(name, namespaces.get(name)))
         announced = list(self._announced.items())
         pods.add_index("address", lambda pod: pod.addresses)
@@ -150,14 +155,14 @@ class PolicyService:
                 current.isolation.put_policy(policy)
         return draft
 
-    async def _keep(self, draft: Draft) -> None:
-        next_look = self._clock.monotonic() + LOOK_SECONDS
+    async def _keep(self, draft: DesiredTable) -> None:
+        next_look = self._clock.monotonic() + RESYNC_SECONDS
         while len(self._policies):
             self._changed.clear()
             served = len(self._waiting)  # those that come meanwhile need the next transaction
             try:
                 if self._clock.monotonic() >= next_look:
-                    next_look = self._clock.monotonic() + LOOK_SECONDS
+                    next_look = self._clock.monotonic() + RESYNC_SECONDS
                     if not await self._writer.look():
                         log.warning("somebody removed the table %s, it is written again", table.TABLE)
                 await self._writer.write(self._writer.take(draft))

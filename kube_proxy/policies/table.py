@@ -12,8 +12,8 @@ Traffic between a pod and its own node passes other hooks, so probes and the nod
 promises. On other nodes the pod's peers are filtered there.
 """
 
-from kube_proxy.rules.base import Network
-from kube_proxy.rules.draft import Draft
+from kube_proxy.rules.base import NetworkConfig
+from kube_proxy.rules.desired_table import DesiredTable
 
 TABLE = "network-policies"
 INGRESS, EGRESS = "isolated-ingress", "isolated-egress"
@@ -21,8 +21,8 @@ INGRESS, EGRESS = "isolated-ingress", "isolated-egress"
 ITSELF = "itself"
 
 
-def prepare(network: Network) -> Draft:
-    draft = Draft()
+def prepare(network: NetworkConfig) -> DesiredTable:
+    draft = DesiredTable()
     ip, kind = network.family, network.address_type
     for name in (INGRESS, EGRESS):
         draft.put_set(name, f"map {name} {{ type {kind} : verdict ; }}")

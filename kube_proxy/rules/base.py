@@ -41,7 +41,7 @@ ENDPOINTS, OUTSIDE, NODE_PORT = "endpoints-", "outside-", "node-port-"
 
 
 @dataclass(frozen=True, slots=True)
-class Network:
+class NetworkConfig:
     """The properties of this node and the cluster that the rules need. CIDRs are "" if unknown."""
 
     node_name: str
@@ -64,7 +64,7 @@ class Network:
         return "ipv6_addr" if self.v6 else "ipv4_addr"
 
 
-def map_types(network: Network) -> dict[str, str]:
+def map_types(network: NetworkConfig) -> dict[str, str]:
     """Declarations of the maps and sets that contain one element per Service."""
     by_address = f"type {network.address_type} . inet_proto . inet_service : verdict ;"
     by_port, ip = "type inet_proto . inet_service : verdict ;", network.family
@@ -85,14 +85,14 @@ def map_types(network: Network) -> dict[str, str]:
     }
 
 
-def endpoint_keys(protocol: str, network: Network) -> dict[str, str]:
+def endpoint_keys(protocol: str, network: NetworkConfig) -> dict[str, str]:
     """Returns the nft expression that starts the key of each endpoint map, by map name."""
     port = f"{protocol} dport"
     end = f"{network.family} daddr . {port}"
     return {ENDPOINTS + protocol: end, OUTSIDE + protocol: end, NODE_PORT + protocol: port}
 
 
-def chains(network: Network) -> dict[str, tuple[str, ...]]:
+def chains(network: NetworkConfig) -> dict[str, tuple[str, ...]]:
     """All fixed chains with their rules; a first line in braces declares a hook."""
     ip = network.family
     by_address = f"{ip} daddr . meta l4proto . th dport vmap"
@@ -141,7 +141,7 @@ def chains(network: Network) -> dict[str, tuple[str, ...]]:
     }
 
 
-def cluster_ips_check(network: Network) -> tuple[str, ...]:
+def cluster_ips_check(network: NetworkConfig) -> tuple[str, ...]:
     """Runs after address translation: packets that still have a Service address as their destination are refused."""
     used = f"{network.family} daddr @{CLUSTER_IPS} reject"
     if not network.service_cidrs:
@@ -150,7 +150,7 @@ def cluster_ips_check(network: Network) -> tuple[str, ...]:
     return used, f"{network.family} daddr {{ {', '.join(network.service_cidrs)} }} drop"
 
 
-def masquerading(network: Network) -> tuple[str, ...]:
+def masquerading(network: NetworkConfig) -> tuple[str, ...]:
     rules = [
         f"meta mark & {MARK} != 0 meta mark set meta mark xor {MARK}",
         f"ct status dnat {network.family} saddr . {network.family} daddr @{HAIRPIN}",

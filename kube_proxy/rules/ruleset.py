@@ -11,8 +11,8 @@ from ipaddress import ip_address, ip_network
 
 from component_base.hosts import authority
 from kube_proxy.rules import base
-from kube_proxy.rules.base import Network
-from kube_proxy.rules.service_map import Endpoint, ServicePort, choose, usable
+from kube_proxy.rules.base import NetworkConfig
+from kube_proxy.rules.service_map import Endpoint, ServicePort, categorize_endpoints, usable
 
 NAME_LIMIT = 120
 #: Begins the names of the chains that Services share.
@@ -36,8 +36,8 @@ class Ruleset:
         self.elements[where].setdefault(key, verdict)
 
 
-def add_service(rules: Ruleset, service: ServicePort, network: Network) -> None:
-    cluster, local = choose(service, network.node_name, network.zone)
+def add_service(rules: Ruleset, service: ServicePort, network: NetworkConfig) -> None:
+    cluster, local = categorize_endpoints(service, network.node_name, network.zone)
     rules.add(base.CLUSTER_IPS, service.cluster_ip)
     if service.source_ranges and service.load_balancer_ips:
         add_firewall(rules, service, network)
@@ -53,7 +53,7 @@ def add_service(rules: Ruleset, service: ServicePort, network: Network) -> None:
     if local if service.internal_local else cluster:
         entry = chain_name("cluster-ip", service.key)
         target = chain_name("local" if service.internal_local else "service", service.key)
-        rules.chains[entry] = (*mark_outsiders(network), f"goto {target}")
+        rules.chains[entry] = (*masquerade_rules(network), f"goto {target}")
         rules.add(base.SERVICE_IPS, key, f"goto {entry}")
     else:  # clients of other nodes may be served
         rules.add(base.NO_ENDPOINT_IPS, key, "drop" if usable(service.endpoints) else f"goto {base.CHAIN_REJECT}")
@@ -61,7 +61,7 @@ def add_service(rules: Ruleset, service: ServicePort, network: Network) -> None:
         add_external(rules, service, bool(cluster), bool(local), network)
 
 
-def add_plain(rules: Ruleset, service: ServicePort, endpoints: tuple[Endpoint, ...], network: Network) -> None:
+def add_plain(rules: Ruleset, service: ServicePort, endpoints: tuple[Endpoint, ...], network: NetworkConfig) -> None:
     """Adds a Service port as map elements, using chains shared by all Services with the same endpoint count."""
     protocol, port = service.protocol, service.port
     chain = add_shared(rules, base.ENDPOINTS + protocol, service, len(endpoints), network)
@@ -70,7 +70,7 @@ def add_plain(rules: Ruleset, service: ServicePort, endpoints: tuple[Endpoint, .
     for endpoint in endpoints:
         if endpoint.may_be_local:
             rules.add(base.HAIRPIN, f"{endpoint.ip} . {endpoint.ip}")
-    if addresses := outside_maps(service):
+    if addresses := external_ip_maps(service):
         chain = add_shared(rules, base.OUTSIDE + protocol, service, len(endpoints), network)
         for address, where in addresses.items():
             rules.add(where, address_key(address, service), f"goto {chain}")
@@ -81,17 +81,17 @@ def add_plain(rules: Ruleset, service: ServicePort, endpoints: tuple[Endpoint, .
         spread(rules, base.NODE_PORT + protocol, str(service.node_port), endpoints)
 
 
-def add_shared(rules: Ruleset, where: str, service: ServicePort, count: int, network: Network) -> str:
+def add_shared(rules: Ruleset, where: str, service: ServicePort, count: int, network: NetworkConfig) -> str:
     """Adds the shared chain that DNATs to one of `count` endpoints in a map, and returns its name."""
     protocol = service.protocol
     chain = f"{BALANCE}{where}-{count}{'-by-client' if service.by_client else ''}"
-    key = f"{base.endpoint_keys(protocol, network)[where]} . {number_below(count, service, network)}"
-    marks = mark_outsiders(network) if where == base.ENDPOINTS + protocol else (f"jump {base.CHAIN_MARK}",)
+    key = f"{base.endpoint_keys(protocol, network)[where]} . {endpoint_index_expression(count, service, network)}"
+    marks = masquerade_rules(network) if where == base.ENDPOINTS + protocol else (f"jump {base.CHAIN_MARK}",)
     rules.chains[chain] = (*marks, f"meta l4proto {protocol} dnat {network.family} to {key} map @{where}")
     return chain
 
 
-def number_below(count: int, service: ServicePort, network: Network) -> str:
+def endpoint_index_expression(count: int, service: ServicePort, network: NetworkConfig) -> str:
     """Returns the nft expression that picks an endpoint index: random, or a source IP hash that is the same on all
     nodes.
     """
@@ -103,7 +103,7 @@ def spread(rules: Ruleset, where: str, key: str, endpoints: tuple[Endpoint, ...]
         rules.add(where, f"{key} . {number}", f"{endpoint.ip} . {endpoint.port}")
 
 
-def mark_outsiders(network: Network) -> tuple[str, ...]:
+def masquerade_rules(network: NetworkConfig) -> tuple[str, ...]:
     """Returns the rules that mark external traffic to a cluster IP for masquerading, so that replies return through
     this node.
     """
@@ -114,18 +114,20 @@ def mark_outsiders(network: Network) -> tuple[str, ...]:
     return ()
 
 
-def add_external(rules: Ruleset, service: ServicePort, is_served: bool, is_served_here: bool, network: Network) -> None:
+def add_external(
+    rules: Ruleset, service: ServicePort, is_served: bool, is_served_here: bool, network: NetworkConfig
+) -> None:
     entry = chain_name("external", service.key) if is_served else base.CHAIN_REJECT
     if is_served:
         rules.chains[entry] = external_rules(service, is_served_here, network)
-    for address, where in outside_maps(service).items():
+    for address, where in external_ip_maps(service).items():
         rules.add(where if is_served else base.NO_ENDPOINT_IPS, address_key(address, service), f"goto {entry}")
     if service.node_port:
         where = base.SERVICE_NODE_PORTS if is_served else base.NO_ENDPOINT_NODE_PORTS
         rules.add(where, port_key(service), f"goto {entry}")
 
 
-def add_firewall(rules: Ruleset, service: ServicePort, network: Network) -> None:
+def add_firewall(rules: Ruleset, service: ServicePort, network: NetworkConfig) -> None:
     firewall = chain_name("firewall", service.key)
     drop = f"{network.family} saddr != {{ {', '.join(sorted(set(service.source_ranges)))} }} drop"
     # If the node holds the Service's address, its own connections have that as their source.
@@ -136,7 +138,7 @@ def add_firewall(rules: Ruleset, service: ServicePort, network: Network) -> None
         rules.add(base.FIREWALL_IPS, address_key(address, service), f"goto {firewall}")
 
 
-def external_rules(service: ServicePort, is_served_here: bool, network: Network) -> tuple[str, ...]:
+def external_rules(service: ServicePort, is_served_here: bool, network: NetworkConfig) -> tuple[str, ...]:
     mark, to_cluster = f"jump {base.CHAIN_MARK}", f"goto {chain_name('service', service.key)}"
     if not service.external_local:
         return mark, to_cluster
@@ -146,7 +148,7 @@ def external_rules(service: ServicePort, is_served_here: bool, network: Network)
     return *pods, f"fib saddr type local {mark}", f"fib saddr type local {to_cluster}", others
 
 
-def balance(service: ServicePort, endpoints: tuple[Endpoint, ...], network: Network) -> tuple[str, ...]:
+def balance(service: ServicePort, endpoints: tuple[Endpoint, ...], network: NetworkConfig) -> tuple[str, ...]:
     """Returns a Service port's load-balancing rules: session affinity first, then a uniformly random endpoint."""
     kept = endpoints if service.affinity_seconds else ()
     rules = [f"{network.family} saddr @{affinity_set(service, e)} goto {endpoint_chain(service, e)}" for e in kept]
@@ -154,11 +156,11 @@ def balance(service: ServicePort, endpoints: tuple[Endpoint, ...], network: Netw
         rules.append(f"goto {endpoint_chain(service, endpoints[0])}")
     else:
         targets = ", ".join(f"{n} : goto {endpoint_chain(service, e)}" for n, e in enumerate(endpoints))
-        rules.append(f"{number_below(len(endpoints), service, network)} vmap {{ {targets} }}")
+        rules.append(f"{endpoint_index_expression(len(endpoints), service, network)} vmap {{ {targets} }}")
     return tuple(rules)
 
 
-def add_endpoint(rules: Ruleset, service: ServicePort, endpoint: Endpoint, network: Network) -> None:
+def add_endpoint(rules: Ruleset, service: ServicePort, endpoint: Endpoint, network: NetworkConfig) -> None:
     # If a pod reaches itself through its Service, the answer must come from the Service's address.
     chain = [f"{network.family} saddr {endpoint.ip} jump {base.CHAIN_MARK}"]
     if service.affinity_seconds:
@@ -187,7 +189,7 @@ def affinity_set(service: ServicePort, endpoint: Endpoint) -> str:
     return endpoint_chain(service, endpoint, "affinity", f"/{service.affinity_seconds}s")
 
 
-def outside_maps(service: ServicePort) -> dict[str, str]:
+def external_ip_maps(service: ServicePort) -> dict[str, str]:
     """Returns the name of the nftables map for each external IP and load balancer IP."""
     chosen = dict.fromkeys(service.external_ips, base.EXTERNAL_IPS)
     return chosen | dict.fromkeys(service.load_balancer_ips, base.SERVICE_IPS)

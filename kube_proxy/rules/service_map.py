@@ -1,8 +1,9 @@
 """One flat record per (service, port, protocol), joined with the endpoints of its slices.
 
-The rules are made from these records, which do not depend on API types. `choose` selects the endpoints by traffic
-policy, readiness and topology: KEP-2086 (internal traffic policy), KEP-1669 (terminating endpoints are a fall-back),
-KEP-2433 and KEP-4444 (zone and node hints: honoured only if every ready endpoint carries one and some match).
+The rules are made from these records, which do not depend on API types. `categorize_endpoints` selects the endpoints by
+traffic policy, readiness and topology: KEP-2086 (internal traffic policy), KEP-1669 (terminating endpoints are a
+fall-back), KEP-2433 and KEP-4444 (zone and node hints: honoured only if every ready endpoint carries one and some
+match).
 """
 
 import dataclasses
@@ -16,7 +17,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from kube_proxy import views
-from kubeclient.agreements.routes import ALL_SHARES, NAMESPACE
+from kubeclient.contracts.routes import ALL_SHARES, NAMESPACE
 from kubeclient.views import LABEL_HEADLESS, BalancerPort, Hints
 from kubeclient.views import ServicePort as Port
 
@@ -186,7 +187,9 @@ def endpoint_of(endpoint: views.SliceEndpoint, node_name: str) -> Endpoint:
     )
 
 
-def choose(service: ServicePort, node_name: str, zone: str) -> tuple[tuple[Endpoint, ...], tuple[Endpoint, ...]]:
+def categorize_endpoints(
+    service: ServicePort, node_name: str, zone: str
+) -> tuple[tuple[Endpoint, ...], tuple[Endpoint, ...]]:
     """Returns the endpoints for the Cluster and Local traffic policies; empty for a policy that is not in use."""
     cluster = local = near = tuple[Endpoint, ...]()
     is_outside = service.is_externally_accessible

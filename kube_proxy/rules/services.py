@@ -5,8 +5,8 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from kube_proxy.rules import base, ruleset
-from kube_proxy.rules.base import Network
-from kube_proxy.rules.draft import Draft
+from kube_proxy.rules.base import NetworkConfig
+from kube_proxy.rules.desired_table import DesiredTable
 from kube_proxy.rules.ruleset import Ruleset
 from kube_proxy.rules.service_map import ServicePort
 
@@ -14,13 +14,13 @@ from kube_proxy.rules.service_map import ServicePort
 _OWN = frozenset(base.ENDPOINTS + protocol for protocol in base.PROTOCOLS)
 
 #: An address that a load balancer gave counts more than one that a user chose, then the older Service's, then by name.
-Wish = tuple[int, str, str]
+ExternalIPClaim = tuple[int, str, str]
 
 
 class ServiceRules:
-    def __init__(self, network: Network) -> None:
+    def __init__(self, network: NetworkConfig) -> None:
         self.network = network
-        self.draft = Draft()
+        self.draft = DesiredTable()
         for name, declaration in base.map_types(network).items():
             self.draft.put_set(name, declaration)
         for name, rules in base.chains(network).items():
@@ -30,7 +30,7 @@ class ServiceRules:
         #: The same, without the external addresses that others have got.
         self.served: dict[str, tuple[ServicePort, ...]] = {}
         #: Who wants an external address, protocol and port. The first gets it.
-        self._wishes: dict[tuple[str, str, int], set[Wish]] = {}
+        self._wishes: dict[tuple[str, str, int], set[ExternalIPClaim]] = {}
         self._users: Counter[str] = Counter()
         #: Verdicts by map, key and Service: a node port may still belong to two for a moment.
         self._claims: defaultdict[str, dict[str, dict[str, str]]] = defaultdict(dict)
@@ -60,7 +60,7 @@ class ServiceRules:
     def _contend(self, name: str, before: Iterable[ServicePort], after: Iterable[ServicePort]) -> list[str]:
         """Notes who wants which external address. Returns those that get or lose one by this, itself last."""
         concerned: set[str] = set()
-        for ports, change in ((before, set[Wish].discard), (after, set[Wish].add)):
+        for ports, change in ((before, set[ExternalIPClaim].discard), (after, set[ExternalIPClaim].add)):
             for port in ports:
                 for is_chosen, addresses in enumerate((port.load_balancer_ips, port.external_ips)):
                     for address in addresses:

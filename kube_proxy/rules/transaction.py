@@ -3,11 +3,11 @@
 The first transaction replaces everything that an earlier process has left.
 """
 
-from kube_proxy.rules.base import TABLE, Network
-from kube_proxy.rules.draft import TableChange
+from kube_proxy.rules.base import TABLE, NetworkConfig
+from kube_proxy.rules.desired_table import TableChange
 
 
-def update(change: TableChange, network: Network, name: str = TABLE, is_whole: bool = False) -> str:
+def update(change: TableChange, network: NetworkConfig, name: str = TABLE, is_whole: bool = False) -> str:
     """Renders a table change as an nft script, "" if empty; its size depends only on the change. With `is_whole`, the
     script replaces an existing table.
     """
@@ -16,7 +16,7 @@ def update(change: TableChange, network: Network, name: str = TABLE, is_whole: b
     return "".join(f"{line}\n" for line in (*before, *steps(change, table)))
 
 
-def remove(network: Network, name: str = TABLE) -> str:
+def remove(network: NetworkConfig, name: str = TABLE) -> str:
     """Deletes the table, for `--cleanup`; no error if it is absent."""
     table = f"{network.family} {name}"
     return f"add table {table}\ndelete table {table}\n"

@@ -2,7 +2,7 @@
 
 Layout: kubepods / (burstable | besteffort) / pod<uid>; guaranteed pods sit directly under kubepods. The runtime creates
 the containers' cgroups below the pod's, whose path is part of the sandbox configuration. `cgroup_writes` computes the
-values and is pure; `CgroupTree` writes them below a root that tests can choose.
+values and is pure; `CgroupManager` writes them below a root that tests can choose.
 """
 
 import contextlib
@@ -53,7 +53,7 @@ def cgroup_writes(version: int, limits: PodCgroup) -> list[tuple[str, str, str]]
 
 
 @dataclass(frozen=True, slots=True)
-class CgroupTree:
+class CgroupManager:
     """Creates, reads and removes pod and QoS cgroups."""
 
     mount: Path = Path("/sys/fs/cgroup")
@@ -96,9 +96,9 @@ class CgroupTree:
             for owner, name, value in cgroup_writes(self.version, limits):
                 if owner == controller:
                     self._write(directory / name, value)
-        self._weigh_class(path, limits.shares)
+        self._update_qos_shares(path, limits.shares)
 
-    def _weigh_class(self, path: str, shares: int = 0) -> None:
+    def _update_qos_shares(self, path: str, shares: int = 0) -> None:
         """Updates the CPU shares of the QoS cgroup above the pod cgroup `path`; `shares` is 0 for a removed pod.
 
         Burstable pods together get their requests, whatever BestEffort pods do. By the kernel's default, each class
@@ -167,7 +167,7 @@ class CgroupTree:
                     for pid in filter(None, map(int, listed)):  # 0 stands for those in other namespaces
                         os.kill(pid, signal.SIGKILL)
         if path in self.requested:
-            self._weigh_class(path)
+            self._update_qos_shares(path)
 
     def pods(self, root: str = "kubepods") -> dict[str, str]:
         """Returns the paths of all existing pod cgroups by pod UID, for cleanup after a restart."""

@@ -10,9 +10,9 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
-from kubelet.containers.dns import Resolver
+from kubelet.containers.config_inputs import NodeProperties
+from kubelet.containers.dns import ResolvConf
 from kubelet.containers.env import expand
-from kubelet.containers.facts import NodeFacts
 from kubelet.containers.resources import container_resources, resources_text, shared_limits
 from kubelet.containers.security import container_security, sandbox_security
 from kubelet.containers.sysctls import normalized
@@ -47,7 +47,7 @@ def log_directory(root: str, pod: Pod) -> str:
 
 
 def sandbox_config(
-    pod: Pod, *, attempt: int, hostname: str, resolver: Resolver, log_dir: str, cgroup_parent: str
+    pod: Pod, *, attempt: int, hostname: str, resolver: ResolvConf, log_dir: str, cgroup_parent: str
 ) -> cri.PodSandboxConfig:
     meta = pod.metadata
     linux = cri.LinuxPodSandboxConfig(cgroup_parent=cgroup_parent, security_context=sandbox_security(pod))
@@ -82,7 +82,7 @@ def container_config(
     devices: Sequence[cri.Device] = (),
     named_devices: Sequence[str] = (),
     annotations: Mapping[str, str] | None = None,
-    node: NodeFacts,
+    node: NodeProperties,
     message_host_path: str = "",
     target_id: str = "",
     decided_at: float = 0.0,

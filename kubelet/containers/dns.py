@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from kubelet.containers.facts import ConfigError
+from kubelet.containers.config_inputs import ConfigError
 from kubelet.pod import HostAlias, Pod
 
 MAX_NAMESERVERS = 3
@@ -14,13 +14,13 @@ MAX_FULL_NAME = 64
 
 
 @dataclass(frozen=True, slots=True)
-class Resolver:
+class ResolvConf:
     servers: tuple[str, ...] = ()
     searches: tuple[str, ...] = ()
     options: tuple[str, ...] = ()
 
 
-def parse_resolv_conf(text: str) -> Resolver:
+def parse_resolv_conf(text: str) -> ResolvConf:
     found: dict[str, list[str]] = {"nameserver": [], "search": [], "options": []}
     for line in text.splitlines():
         words = line.split("#")[0].split(";")[0].split()
@@ -29,10 +29,10 @@ def parse_resolv_conf(text: str) -> Resolver:
             found[words[0]] = kept + (words[1:2] if words[0] == "nameserver" else words[1:])
     # systemd-resolved writes the root domain if there is no other; musl finds no names with it.
     found["search"] = [one.removesuffix(".") for one in found["search"] if one != "."]
-    return Resolver(*map(tuple, found.values()))
+    return ResolvConf(*map(tuple, found.values()))
 
 
-def pod_resolver(pod: Pod, cluster_dns: tuple[str, ...], domain: str, host: Resolver) -> Resolver:
+def pod_resolver(pod: Pod, cluster_dns: tuple[str, ...], domain: str, host: ResolvConf) -> ResolvConf:
     """Returns a pod's DNS configuration according to its dnsPolicy and dnsConfig.
 
     `cluster_dns` and `domain` are the cluster's nameservers and domain; `host` is the node's own configuration.
@@ -42,9 +42,9 @@ def pod_resolver(pod: Pod, cluster_dns: tuple[str, ...], domain: str, host: Reso
         policy = "Default"
     if policy in ("ClusterFirst", "ClusterFirstWithHostNet") and cluster_dns:
         cluster_searches = (f"{pod.metadata.namespace}.svc.{domain}", f"svc.{domain}", domain) if domain else ()
-        base = Resolver(cluster_dns, _unique((*cluster_searches, *host.searches)), ("ndots:5",))
+        base = ResolvConf(cluster_dns, _unique((*cluster_searches, *host.searches)), ("ndots:5",))
     elif policy == "None":
-        base = Resolver()
+        base = ResolvConf()
     else:
         # A pod cannot reach resolvers on the host's loopback, such as systemd-resolved. The cluster's server queries
         # them.
@@ -54,7 +54,7 @@ def pod_resolver(pod: Pod, cluster_dns: tuple[str, ...], domain: str, host: Reso
     if config is not None:
         extra = [f"{one.name}:{one.value}" if one.value else one.name for one in config.options or ()]
         options = {option.partition(":")[0]: option for option in (*base.options, *extra)}  # the pod's own come last
-        base = Resolver(
+        base = ResolvConf(
             _unique((*base.servers, *(config.nameservers or ()))),
             _unique((*base.searches, *(config.searches or ()))),
             tuple(options.values()),
@@ -62,7 +62,7 @@ def pod_resolver(pod: Pod, cluster_dns: tuple[str, ...], domain: str, host: Reso
     searches = base.searches[:MAX_SEARCHES]  # as many as Kubernetes allows
     while len(" ".join(searches)) > MAX_SEARCH_CHARACTERS:
         searches = searches[:-1]
-    return Resolver(base.servers[:MAX_NAMESERVERS], searches, base.options)
+    return ResolvConf(base.servers[:MAX_NAMESERVERS], searches, base.options)
 
 
 def _unique(items: Sequence[str]) -> tuple[str, ...]:

@@ -12,14 +12,14 @@ from msgspec import Struct
 from apimachinery.quantity import Quantity
 from component_base.hosts import authority
 from kubeclient.views import BriefMeta, ServiceSpec
-from kubelet.containers.amounts import millis, of, whole
-from kubelet.containers.facts import ConfigError, ConfigObjects, NodeFacts, ObjectKey
+from kubelet.containers.config_inputs import ConfigError, ConfigObjects, NodeProperties, ObjectKey
+from kubelet.containers.quantities import millis, of, whole
 from kubelet.pod import Amount, Container, EnvSource, FieldRef, FileKeyRef, KeyRef, Pod, ResourceFieldRef
 
 _SUBSCRIPT = re.compile(r"^(metadata\.(?:annotations|labels))\['(.+)'\]$")
 
 
-def field_value(pod: Pod, ref: FieldRef, node: NodeFacts, pod_ips: tuple[str, ...]) -> str:
+def field_value(pod: Pod, ref: FieldRef, node: NodeProperties, pod_ips: tuple[str, ...]) -> str:
     """Resolves a downward API fieldRef. Raises ConfigError."""
     path, meta = ref.fieldPath, pod.metadata
     tables = {"metadata.labels": meta.labels or {}, "metadata.annotations": meta.annotations or {}}
@@ -46,7 +46,7 @@ def field_value(pod: Pod, ref: FieldRef, node: NodeFacts, pod_ips: tuple[str, ..
     return simple[path]
 
 
-def _default_limit(pod: Pod, resource: str, node: NodeFacts) -> Amount | None:
+def _default_limit(pod: Pod, resource: str, node: NodeProperties) -> Amount | None:
     """What a container without a limit of its own can use: the pod's limit, or else what the node gives to pods."""
     shared = of(pod.spec.resources.limits, resource) if pod.spec.resources is not None else None
     if shared is not None and Quantity.parse(shared):
@@ -59,7 +59,7 @@ def _default_limit(pod: Pod, resource: str, node: NodeFacts) -> Amount | None:
     return node.allocatable.get(resource, node_amounts[resource]) if resource in node_amounts else None
 
 
-def resource_value(pod: Pod, container: Container, ref: ResourceFieldRef, node: NodeFacts) -> str:
+def resource_value(pod: Pod, container: Container, ref: ResourceFieldRef, node: NodeProperties) -> str:
     """Resolves a downward API resourceFieldRef. Raises ConfigError."""
     target = pod.container(ref.containerName) if ref.containerName else container
     if target is None:
@@ -125,7 +125,7 @@ def make_environment(
     *,
     objects: ConfigObjects,
     services: Sequence[Service],
-    node: NodeFacts,
+    node: NodeProperties,
     pod_ips: tuple[str, ...] = (),
 ) -> dict[str, str]:
     service_values = service_environment(services, pod.metadata.namespace, pod.spec.enableServiceLinks)
@@ -154,7 +154,12 @@ def make_environment(
 
 
 def _from_source(
-    pod: Pod, container: Container, source: EnvSource, objects: ConfigObjects, node: NodeFacts, pod_ips: tuple[str, ...]
+    pod: Pod,
+    container: Container,
+    source: EnvSource,
+    objects: ConfigObjects,
+    node: NodeProperties,
+    pod_ips: tuple[str, ...],
 ) -> str | None:
     if source.fieldRef is not None:
         return field_value(pod, source.fieldRef, node, pod_ips)

@@ -7,11 +7,11 @@ from typing import Literal
 
 import msgspec
 
-from kinds.podspec.resources import Amounts, add, amounts, compute_qos, together
-from kubelet.containers.amounts import millis, of, whole
-from kubelet.containers.facts import NodeFacts
-from kubelet.observed import ContainerSeen
+from kinds.podspec.resources import ResourceList, add, aggregate_containers, amounts, compute_qos
+from kubelet.containers.config_inputs import NodeProperties
+from kubelet.containers.quantities import millis, of, whole
 from kubelet.pod import Amount, Container, Pod
+from kubelet.runtime_state import RuntimeContainer
 from skiff_pb.cri import runtime_pb2 as cri
 
 MIN_SHARES = 2
@@ -56,11 +56,11 @@ def oom_score_adj(pod: Pod, container: Container, node_memory: int) -> int:
         request = max(request, min(others))
     if pod.spec.resources is not None and (pod_request := of(pod.spec.resources.requests, "memory")) is not None:
         # What the pod as a whole requests beyond its containers' requests is for each of them (KEP-2837).
-        request += (whole(pod_request) - whole(str(_together(pod, "requests").get("memory", 0)))) // len(pod.members)
+        request += (whole(pod_request) - whole(str(_aggregate(pod, "requests").get("memory", 0)))) // len(pod.members)
     return min(999, max(3, 1000 - 1000 * request // max(1, node_memory)))
 
 
-def swap_limit(pod: Pod, container: Container, node: NodeFacts) -> int:
+def swap_limit(pod: Pod, container: Container, node: NodeProperties) -> int:
     """Returns a container's swap limit in bytes, proportional to its memory request (KEP-2400)."""
     tables = container.resources.requests, container.resources.limits
     request, limit = (whole(of(table, "memory") or 0) for table in tables)
@@ -78,7 +78,7 @@ def shared_limits(pod: Pod) -> dict[str, Amount]:
     return {name: str(amount) for name, amount in limits.items()}
 
 
-def container_resources(pod: Pod, container: Container, node: NodeFacts) -> cri.LinuxContainerResources:
+def container_resources(pod: Pod, container: Container, node: NodeProperties) -> cri.LinuxContainerResources:
     limits = shared_limits(pod) | (container.resources.limits or {})
     requests = limits | (container.resources.requests or {})
     out = cri.LinuxContainerResources(
@@ -110,7 +110,7 @@ def parsed_resources(text: str) -> dict[str, dict[str, str]]:
     return {name: table for name, table in (("limits", limits), ("requests", requests)) if table}
 
 
-def wants_restart(pod: Pod, container: Container, last: ContainerSeen) -> bool:
+def resize_requires_restart(pod: Pod, container: Container, last: RuntimeContainer) -> bool:
     """Returns whether a resource with resizePolicy RestartContainer has changed since the container was created."""
     policies = container.resizePolicy or ()
     strict = {policy.resourceName for policy in policies if policy.restartPolicy == "RestartContainer"}
@@ -144,17 +144,17 @@ def node_cgroup(cpus: int, memory: int, reserved: Mapping[str, str]) -> PodCgrou
     return PodCgroup(shares, memory=pods_memory(memory, reserved))
 
 
-def _together(pod: Pod, field: Literal["limits", "requests"]) -> Amounts:
+def _aggregate(pod: Pod, field: Literal["limits", "requests"]) -> ResourceList:
     steps = [(amounts(getattr(one.resources, field)), one.is_sidecar) for one in pod.spec.initContainers or ()]
-    return together([amounts(getattr(one.resources, field)) for one in pod.spec.containers], steps)
+    return aggregate_containers([amounts(getattr(one.resources, field)) for one in pod.spec.containers], steps)
 
 
-def pod_total(pod: Pod, field: Literal["limits", "requests"]) -> Amounts:
+def pod_total(pod: Pod, field: Literal["limits", "requests"]) -> ResourceList:
     """Returns a pod's effective requests or limits.
 
     These are the sum of containers and sidecars, or the largest init container, plus overhead.
     """
-    spec, total = pod.spec, _together(pod, field)
+    spec, total = pod.spec, _aggregate(pod, field)
     if spec.resources is not None:
         total.update(amounts(getattr(spec.resources, field)))
     overhead = amounts(spec.overhead)

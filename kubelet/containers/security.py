@@ -2,7 +2,7 @@
 
 from msgspec.structs import asdict
 
-from kubelet.containers.facts import ConfigError, NodeFacts
+from kubelet.containers.config_inputs import ConfigError, NodeProperties
 from kubelet.pod import Container, Pod, Profile, SecurityContext, SELinuxOptions
 from skiff_pb.cri import runtime_pb2 as cri
 
@@ -42,7 +42,7 @@ def namespace_options(pod: Pod, target_id: str = "") -> cri.NamespaceOption:
     return options
 
 
-def seccomp(profile: Profile | None, node: NodeFacts) -> cri.SecurityProfile:
+def seccomp(profile: Profile | None, node: NodeProperties) -> cri.SecurityProfile:
     """Converts a seccomp profile to CRI. Raises ConfigError if a localhost profile has no name."""
     if profile is None:
         return cri.SecurityProfile(profile_type="RuntimeDefault" if node.seccomp_default else "Unconfined")
@@ -66,7 +66,7 @@ def supplemental_groups(pod: Pod) -> list[int]:
 
 
 def container_security(
-    pod: Pod, container: Container, image: cri.Image, node: NodeFacts, target_id: str = ""
+    pod: Pod, container: Container, image: cri.Image, node: NodeProperties, target_id: str = ""
 ) -> cri.LinuxContainerSecurityContext:
     own = container.securityContext or SecurityContext()
     shared, groups = pod.spec.securityContext, cri.SupplementalGroupsPolicy
@@ -127,7 +127,7 @@ def _apparmor_profile(pod: Pod, container: Container) -> Profile | None:
     return own or pod.spec.securityContext.appArmorProfile
 
 
-def apparmor_complaint(pod: Pod, enabled: bool) -> str:
+def validate_apparmor(pod: Pod, enabled: bool) -> str:
     """Returns why the pod's AppArmor profiles cannot be enforced, or "". `enabled`: the kernel has AppArmor."""
     profiles = [_apparmor_profile(pod, container) for container in pod.all_containers()]
     profiles.append(pod.spec.securityContext.appArmorProfile)

@@ -8,7 +8,13 @@ from component_base.clock import Clock
 from component_base.pki import KeyPair
 from component_base.rng import Rng
 from kubeclient import certificate_files
-from kubeclient.certificate_request import RequestRefused, Requests, client_wish, obtain, serving_wish
+from kubeclient.certificate_request import (
+    CertificateRequestError,
+    CSRClient,
+    client_subject,
+    request_certificate,
+    serving_subject,
+)
 from kubeclient.failures import failures
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.rest import RestClient
@@ -43,14 +49,14 @@ async def _with_token(settings: KubeletSettings, clock: Clock) -> KeyPair:
     """Reads the file each time: somebody may put a new token there."""
     assert settings.bootstrap_kubeconfig is not None
     async with RestClient(KubeConfig.load(settings.bootstrap_kubeconfig), "kubelet", clock) as client:
-        return await obtain(client, clock, client_wish(settings.hostname))
+        return await request_certificate(client, clock, client_subject(settings.hostname))
 
 
 async def _until_obtained(ask: Callable[[], Awaitable[KeyPair]], clock: Clock, kind: str, retry: float) -> KeyPair:
     while True:
         try:
             return await ask()
-        except failures(RequestRefused, KubeConfigError) as error:
+        except failures(CertificateRequestError, KubeConfigError) as error:
             metrics.RENEWAL_ERRORS[kind].add()
             log.warning("no %s certificate yet, asking again in %.0f s: %s", kind, retry, error)
             await clock.sleep(retry)
@@ -62,7 +68,7 @@ async def _until(moment: float, clock: Clock) -> None:
 
 
 async def rotate_client(
-    settings: KubeletSettings, api: Requests, clock: Clock, rng: Rng, renewed: Callable[[KubeConfig], Awaitable[None]]
+    settings: KubeletSettings, api: CSRClient, clock: Clock, rng: Rng, renewed: Callable[[KubeConfig], Awaitable[None]]
 ) -> None:
     """Rotates a bootstrapped client certificate before it expires, until cancelled."""
     pem = settings.cert_dir / certificate_files.CLIENT
@@ -70,7 +76,7 @@ async def rotate_client(
     async def ask() -> KeyPair:
         if await asyncio.to_thread(certificate_files.read, pem, clock.now()) is None:  # it has ended after all
             return await _with_token(settings, clock)
-        return await obtain(api, clock, client_wish(settings.hostname))
+        return await request_certificate(api, clock, client_subject(settings.hostname))
 
     while True:
         if (pair := await asyncio.to_thread(certificate_files.read, pem, clock.now())) is None:
@@ -105,7 +111,7 @@ class ServingCertificate:
         if self._settings.rotate_server_certificates or not (self.certificate.exists() and self.key.exists()):
             certificate_files.self_signed(self._settings.hostname, ips, self._clock).write(self.certificate, self.key)
 
-    async def rotate(self, api: Requests, rng: Rng, ips: Callable[[], Sequence[str]]) -> None:
+    async def rotate(self, api: CSRClient, rng: Rng, ips: Callable[[], Sequence[str]]) -> None:
         """Rotates a cluster-signed serving certificate until cancelled. The server reloads the files by itself."""
         if not self._settings.rotate_server_certificates or self._settings.tls_cert_file is not None:
             return
@@ -115,7 +121,7 @@ class ServingCertificate:
             if kept is not None and certificate_files.serves(kept, ips()):
                 await _until(certificate_files.renewal_time(kept, rng), clock)
             pair = await _until_obtained(
-                lambda: obtain(api, clock, serving_wish(node, ips())), clock, "server", SERVER_RETRY
+                lambda: request_certificate(api, clock, serving_subject(node, ips())), clock, "server", SERVER_RETRY
             )
             await asyncio.to_thread(pair.write, self.certificate, self.key)
             await asyncio.to_thread(certificate_files.write, path, pair)  # last, since this file says that it is done

@@ -18,12 +18,12 @@ _IMAGE = cri.DESCRIPTOR.services_by_name["ImageService"]
 _SHARED = shared.DESCRIPTOR.services_by_name["SharedImages"]
 
 #: Time limit in seconds for calls that should respond at once (upstream's runtimeRequestTimeout).
-QUICK = 120.0
-SANDBOX = 240.0
-PULL = 3600.0
+REQUEST_TIMEOUT = 120.0
+SANDBOX_TIMEOUT = 240.0
+PULL_TIMEOUT = 3600.0
 
 
-class RuntimeFailure(RpcError):
+class CriError(RpcError):
     """A CRI call failed. Users see the text."""
 
     def __str__(self) -> str:
@@ -31,13 +31,13 @@ class RuntimeFailure(RpcError):
 
 
 class CriClient:
-    """Both services of CRI; the image service may have an endpoint of its own. Raises `RuntimeFailure`."""
+    """Both services of CRI; the image service may have an endpoint of its own. Raises `CriError`."""
 
     def __init__(self, runtime: Http2Channel, image: Http2Channel | None = None) -> None:
         self._runtime = runtime
         self._image = image or runtime
 
-    async def _call(self, method: str, request: Any, timeout: float = QUICK) -> Any:
+    async def _call(self, method: str, request: Any, timeout: float = REQUEST_TIMEOUT) -> Any:
         is_image = method in _IMAGE.methods_by_name
         channel, service = (self._image, _IMAGE) if is_image else (self._runtime, _RUNTIME)
         name, now = _OPERATIONS.get(method) or handler_name(method), asyncio.get_running_loop().time
@@ -47,7 +47,7 @@ class CriClient:
             return await channel.unary(service, method, request, timeout=timeout)
         except RpcError as error:
             metrics.OPERATION_ERRORS.add(name)
-            raise RuntimeFailure(error.code, error.message) from error
+            raise CriError(error.code, error.message) from error
         finally:
             metrics.OPERATION_SECONDS.observe(now() - began, name)
 
@@ -67,8 +67,8 @@ class CriClient:
         now = asyncio.get_running_loop().time
         began = now()
         try:
-            return str((await self._call("RunPodSandbox", request, timeout=SANDBOX)).pod_sandbox_id)
-        except RuntimeFailure:
+            return str((await self._call("RunPodSandbox", request, timeout=SANDBOX_TIMEOUT)).pod_sandbox_id)
+        except CriError:
             metrics.SANDBOX_ERRORS.add(handler)
             raise
         finally:
@@ -76,11 +76,11 @@ class CriClient:
 
     async def stop_sandbox(self, sandbox_id: str) -> None:
         request = cri.PodSandboxId(pod_sandbox_id=sandbox_id)
-        await ignore_missing(self._call("StopPodSandbox", request, SANDBOX))
+        await ignore_missing(self._call("StopPodSandbox", request, SANDBOX_TIMEOUT))
 
     async def remove_sandbox(self, sandbox_id: str) -> None:
         request = cri.PodSandboxId(pod_sandbox_id=sandbox_id)
-        await ignore_missing(self._call("RemovePodSandbox", request, SANDBOX))
+        await ignore_missing(self._call("RemovePodSandbox", request, SANDBOX_TIMEOUT))
 
     async def list_sandboxes(self, uid: str = "") -> list[cri.PodSandbox]:
         chosen = cri.PodSandboxFilter(label_selector={POD_UID: uid} if uid else {})
@@ -108,11 +108,11 @@ class CriClient:
 
     async def stop_container(self, container_id: str, timeout: int) -> None:
         request = cri.StopContainerRequest(container_id=container_id, timeout=timeout)
-        await ignore_missing(self._call("StopContainer", request, timeout + QUICK))
+        await ignore_missing(self._call("StopContainer", request, timeout + REQUEST_TIMEOUT))
 
     async def remove_container(self, container_id: str) -> None:
         request = cri.ContainerId(container_id=container_id)
-        await ignore_missing(self._call("RemoveContainer", request, QUICK))
+        await ignore_missing(self._call("RemoveContainer", request, REQUEST_TIMEOUT))
 
     async def list_containers(self, uid: str = "") -> list[cri.Container]:
         chosen = cri.ContainerFilter(label_selector={POD_UID: uid} if uid else {})
@@ -124,7 +124,7 @@ class CriClient:
 
     async def exec_sync(self, container_id: str, command: Sequence[str], timeout: float) -> cri.ExecSyncResponse:
         request = cri.ExecSyncRequest(container_id=container_id, cmd=command, timeout=max(0, round(timeout)))
-        seconds = timeout + QUICK if timeout else PULL
+        seconds = timeout + REQUEST_TIMEOUT if timeout else PULL_TIMEOUT
         return await self._call("ExecSync", request, timeout=seconds)
 
     async def reopen_log(self, container_id: str) -> None:
@@ -158,7 +158,7 @@ class CriClient:
             async for response in channel.stream(service, method, request):
                 yield response
         except RpcError as error:
-            raise RuntimeFailure(error.code, error.message) from error
+            raise CriError(error.code, error.message) from error
 
     async def image_status(self, image: str) -> cri.Image | None:
         request = cri.ImageRequest(image=cri.ImageSpec(image=image))
@@ -167,7 +167,7 @@ class CriClient:
 
     async def pull(self, image: str, auth: cri.AuthConfig | None, sandbox: cri.PodSandboxConfig | None) -> str:
         request = cri.PullImageRequest(image=cri.ImageSpec(image=image), auth=auth, sandbox_config=sandbox)
-        return str((await self._call("PullImage", request, timeout=PULL)).image_ref)
+        return str((await self._call("PullImage", request, timeout=PULL_TIMEOUT)).image_ref)
 
     async def list_images(self) -> list[cri.Image]:
         return list((await self._call("ListImages", cri.ListImagesRequest())).images)

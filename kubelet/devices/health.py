@@ -18,11 +18,11 @@ _SERVICE = api.DESCRIPTOR.services_by_name["DRAResourceHealth"]
 #: By the names that drivers register, the best first.
 SERVICES = {"v1.DRAResourceHealth": _SERVICE, "v1alpha1.DRAResourceHealth": renamed(_SERVICE, "v1alpha1")}
 #: Seconds for which a health report is valid, unless the driver sets a timeout.
-FRESH = 30.0
+HEALTH_TIMEOUT = 30.0
 #: After so long, a driver is queried again.
-AGAIN = 5.0
+RETRY_SECONDS = 5.0
 #: The API allows messages of so many characters.
-MOST_SAID = 1024
+MAX_MESSAGE_LENGTH = 1024
 
 
 class DeviceHealth:
@@ -57,7 +57,7 @@ class DeviceHealth:
             finally:
                 self._note(driver, socket, ())
                 await channel.close()
-            await self._clock.sleep(AGAIN)
+            await self._clock.sleep(RETRY_SECONDS)
 
     def _note(self, driver: str, socket: str, devices: Iterable[api.DeviceHealth]) -> None:
         _, before = self._told.pop(socket, (0.0, {}))
@@ -70,9 +70,12 @@ class DeviceHealth:
         """Returns a device's health as shown in a pod's status; Unknown if the report is missing or stale."""
         key, reports = (driver, pool, device), reversed(self._told.values())
         at, report = next(((at, devices[key]) for at, devices in reports if key in devices), (0.0, None))
-        if report is None or at + (max(report.health_check_timeout_seconds, 0) or FRESH) < self._clock.monotonic():
+        if (
+            report is None
+            or at + (max(report.health_check_timeout_seconds, 0) or HEALTH_TIMEOUT) < self._clock.monotonic()
+        ):
             return {"health": "Unknown"}
         shown: Obj = {"health": api.HealthStatus.Name(report.health).capitalize()}
         if text := report.message:
-            shown["message"] = text if len(text) <= MOST_SAID else f"{text[: MOST_SAID - 3]}..."
+            shown["message"] = text if len(text) <= MAX_MESSAGE_LENGTH else f"{text[: MAX_MESSAGE_LENGTH - 3]}..."
         return shown

@@ -9,10 +9,10 @@ from typing import Any
 
 from component_base.clock import Clock
 from component_base.http2.channel import Http2Channel
-from component_base.http2.host import Http2Host
+from component_base.http2.host import GrpcServer
 from component_base.rpc import CallContext, Code, RpcError, RpcService
 from component_base.tasks import spawn
-from kinds.parts.amounts import is_extended
+from kinds.parts.resource_validation import is_extended
 from skiff_pb.deviceplugin import v1beta1_pb2 as api
 
 log = logging.getLogger(__name__)
@@ -22,9 +22,9 @@ SERVICE = api.DESCRIPTOR.services_by_name["DevicePlugin"]
 #: Seconds for a call.
 TIMEOUT = 45.0
 #: So long a plugin may be away, for example to be started again, before its devices count as removed.
-PATIENCE = 300.0
+PLUGIN_GRACE_SECONDS = 300.0
 #: The NUMA node of devices that are near to none.
-NOWHERE = "-1"
+NO_NUMA_NODE = "-1"
 
 
 def _clear(folder: Path) -> None:
@@ -36,7 +36,7 @@ def _clear(folder: Path) -> None:
 async def serve(folder: Path, *services: RpcService) -> None:
     """Serves gRPC on `kubelet.sock` in a directory until cancelled, after removing all sockets there."""
     _clear(folder)  # not in a thread, which would go on after a cancellation and remove the sockets of the next start
-    host = Http2Host(services)
+    host = GrpcServer(services)
     host.add_listener(f"unix://{folder / 'kubelet.sock'}")
     await host.start()
     try:
@@ -75,7 +75,7 @@ class Plugin:
 
     def nodes(self, device: str) -> list[str]:
         """Returns the NUMA nodes that the device is near to."""
-        return [str(node.ID) for node in self.devices.get(device, api.Device()).topology.nodes] or [NOWHERE]
+        return [str(node.ID) for node in self.devices.get(device, api.Device()).topology.nodes] or [NO_NUMA_NODE]
 
     @property
     def places(self) -> dict[str, int]:
@@ -104,7 +104,7 @@ class DevicePlugins:
 
     def counts(self) -> tuple[dict[str, int], dict[str, int]]:
         """Returns (capacity, allocatable) by resource name. The resource of a removed plugin remains, with 0."""
-        since = self._clock.monotonic() - PATIENCE
+        since = self._clock.monotonic() - PLUGIN_GRACE_SECONDS
         there = {name: one for name, one in self.by_resource.items() if one.left_at is None or one.left_at > since}
         capacity = {name: len(there[name].devices) if name in there else 0 for name in self.by_resource}
         return capacity, {name: len(one.healthy) for name, one in self.by_resource.items()}

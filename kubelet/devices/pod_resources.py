@@ -4,9 +4,9 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 
 from component_base.rpc import CallContext, Code, RpcError, RpcService, renamed
-from kubelet.devices.claims import PodClaims
-from kubelet.devices.plugins import NOWHERE, serve
-from kubelet.devices.pod_devices import PodDevices
+from kubelet.devices.device_manager import DeviceManager
+from kubelet.devices.dra_manager import DraManager
+from kubelet.devices.plugins import NO_NUMA_NODE, serve
 from kubelet.pod import Pod
 from skiff_pb.podresources import v1_pb2 as api
 
@@ -17,7 +17,9 @@ SERVICES = _LISTER, renamed(_LISTER, "v1alpha1")
 class PodResources:
     """The PodResourcesLister gRPC service. `pods` returns the active pods. No container has exclusive memory."""
 
-    def __init__(self, root: Path, pods: Callable[[], Iterable[Pod]], devices: PodDevices, claims: PodClaims) -> None:
+    def __init__(
+        self, root: Path, pods: Callable[[], Iterable[Pod]], devices: DeviceManager, claims: DraManager
+    ) -> None:
         self._folder = root / "pod-resources"
         self._pods, self._devices, self._claims = pods, devices, claims
 
@@ -60,5 +62,5 @@ class PodResources:
 
 
 def _device(resource: str, name: str, node: str) -> api.ContainerDevices:
-    near = None if node == NOWHERE else api.TopologyInfo(nodes=[api.NUMANode(ID=int(node))])
+    near = None if node == NO_NUMA_NODE else api.TopologyInfo(nodes=[api.NUMANode(ID=int(node))])
     return api.ContainerDevices(resource_name=resource, device_ids=[name], topology=near)

@@ -13,10 +13,10 @@ from typing import NamedTuple
 
 NODES = Path("/sys/devices/system/node")
 POLICIES = ("none", "best-effort", "restricted", "single-numa-node")
-CLOSEST, MOST = "prefer-closest-numa-nodes", "max-allowable-numa-nodes"
+CLOSEST, MAX_NODES_OPTION = "prefer-closest-numa-nodes", "max-allowable-numa-nodes"
 
 
-class Hint(NamedTuple):
+class TopologyHint(NamedTuple):
     #: None: any.
     nodes: int | None
     #: Whether fewer nodes never have enough.
@@ -24,7 +24,7 @@ class Hint(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Topology:
+class TopologyManager:
     """The topology manager's policy (the `--topology-manager-…` flags) and the machine's NUMA nodes."""
 
     policy: str = "none"
@@ -34,16 +34,20 @@ class Topology:
     #: By node, the distances to all; none if they do not matter.
     distances: Mapping[int, Mapping[int, int]] | None = None
 
-    def merge(self, resources: Iterable[Sequence[Hint]]) -> Hint:
+    def merge(self, resources: Iterable[Sequence[TopologyHint]]) -> TopologyHint:
         """Merges the hints of all resources into the best one. If it is not preferred, only `best-effort` admits the
         pod.
         """
-        given = [hints or [Hint(None, False)] for hints in resources]
+        given = [hints or [TopologyHint(None, False)] for hints in resources]
         single = self.policy == POLICIES[-1]
         if single:
             given = [[one for one in hints if one.preferred and (one.nodes or 1).bit_count() == 1] for hints in given]
         found = {self.nodes, *(one.nodes for hints in given for one in hints if one.nodes and one.preferred)}
-        found = {one for one in found if all(Hint(one, True) in hints or Hint(None, True) in hints for hints in given)}
+        found = {
+            one
+            for one in found
+            if all(TopologyHint(one, True) in hints or TopologyHint(None, True) in hints for hints in given)
+        }
         preferred, most = bool(found), 0
         if not preferred:  # what the resources have in common, with as many nodes as the one that needs the most
             found = {self.nodes}
@@ -58,12 +62,12 @@ class Topology:
             return more > 0, abs(more), far, nodes  # of as many nodes, the sum tells the same as the average
 
         best = min(found - {0}, key=rank, default=self.nodes)
-        return Hint(None if single and best == self.nodes else best, preferred)
+        return TopologyHint(None if single and best == self.nodes else best, preferred)
 
 
 def hints_for(
     places: Mapping[str, int], available: Collection[str], again: Collection[str], count: int, nodes: int
-) -> list[Hint] | None:
+) -> list[TopologyHint] | None:
     """Returns the topology hints for `count` devices of one resource; None if they have no NUMA affinity.
 
     `places` maps devices to NUMA bitmasks. Devices in `again` are reused from the pod's init containers, and come
@@ -79,23 +83,30 @@ def hints_for(
     fewest = min(enough, default=having.bit_count())
     own = [place for name in again if (place := places.get(name))]
     return [
-        Hint(one, one.bit_count() == fewest)
+        TopologyHint(one, one.bit_count() == fewest)
         for one in sets
         if all(place & one for place in own)
         and len(own) + sum(bool(places.get(name, 0) & one) for name in available) >= count
     ]
 
 
-def from_flags(policy: str, scope: str, options: Mapping[str, str], folder: Path = NODES) -> Topology:
+def from_flags(policy: str, scope: str, options: Mapping[str, str], folder: Path = NODES) -> TopologyManager:
     """Builds the topology manager for this machine's NUMA nodes. Raises ValueError that names the flag."""
     numbers = sorted(int(one.name.removeprefix("node")) for one in folder.glob("node[0-9]*")) or [0]
-    closest, most = options.get(CLOSEST, "false"), options.get(MOST, "8")
-    if options.keys() - {CLOSEST, MOST} or closest not in ("true", "false") or not most.isdigit() or int(most) < 8:
-        raise ValueError(f"--topology-manager-policy-options: known are {CLOSEST}=true and {MOST}=N, at least 8")
+    closest, most = options.get(CLOSEST, "false"), options.get(MAX_NODES_OPTION, "8")
+    if (
+        options.keys() - {CLOSEST, MAX_NODES_OPTION}
+        or closest not in ("true", "false")
+        or not most.isdigit()
+        or int(most) < 8
+    ):
+        raise ValueError(
+            f"--topology-manager-policy-options: known are {CLOSEST}=true and {MAX_NODES_OPTION}=N, at least 8"
+        )
     if policy != "none" and len(numbers) > int(most):  # with each further node, there are twice as many hints
         raise ValueError(f"--topology-manager-policy: this machine has more than {most} NUMA nodes")
     distances = None
     if closest == "true":
         lines = {one: (folder / f"node{one}" / "distance").read_text().split() for one in numbers}
         distances = {one: dict(zip(numbers, map(int, line), strict=True)) for one, line in lines.items()}
-    return Topology(policy, scope == "pod", sum(1 << one for one in numbers), distances)
+    return TopologyManager(policy, scope == "pod", sum(1 << one for one in numbers), distances)

@@ -13,15 +13,15 @@ from operator import itemgetter
 import msgspec
 from msgspec import structs
 
-from kubelet.images.records import AccountUse, SecretUse
-from kubelet.objects import FetchedSecret
+from kubelet.config_object_cache import FetchedSecret
+from kubelet.images.pull_records import PullSecretRef, ServiceAccountRef
 from skiff_pb.cri import runtime_pb2 as cri
 
 DOCKER_CONFIG = "kubernetes.io/dockerconfigjson"
 DOCKER_CFG = "kubernetes.io/dockercfg"
 
 
-class Login(msgspec.Struct, frozen=True):
+class DockerAuthEntry(msgspec.Struct, frozen=True):
     """An `auths` entry of a Docker config file. `auth` is `username:password` in Base64."""
 
     username: str | None = None
@@ -33,17 +33,17 @@ class Login(msgspec.Struct, frozen=True):
 
 
 #: By servers, such as `registry.example.com/team`.
-Logins = Mapping[str, Login | None]
+Logins = Mapping[str, DockerAuthEntry | None]
 
 
 class DockerConfig(msgspec.Struct, frozen=True):
     """A `config.json`, as `docker login` writes it."""
 
-    auths: dict[str, Login | None] | None = None
+    auths: dict[str, DockerAuthEntry | None] | None = None
 
 
 #: Whose credentials they are; None: the node's, for all its pods.
-Source = SecretUse | AccountUse | None
+Source = PullSecretRef | ServiceAccountRef | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +54,7 @@ class Credential:
 
 
 def matching_credentials(image: str, secrets: Iterable[FetchedSecret]) -> list[Credential]:
-    return matching_logins(image, ((_logins(one), SecretUse(one.uid, one.namespace, one.name)) for one in secrets))
+    return matching_logins(image, ((_logins(one), PullSecretRef(one.uid, one.namespace, one.name)) for one in secrets))
 
 
 def matching_logins(image: str, known: Iterable[tuple[Logins, Source]]) -> list[Credential]:
@@ -62,9 +62,9 @@ def matching_logins(image: str, known: Iterable[tuple[Logins, Source]]) -> list[
     found: list[tuple[str, Credential]] = []
     for logins, source in known:
         for server, login in logins.items():
-            if login is not None and covers(server, image):
+            if login is not None and matches_image(server, image):
                 auth, place = _auth(login), source
-                if isinstance(place, SecretUse):
+                if isinstance(place, PullSecretRef):
                     place = structs.replace(place, credentialHash=_hash(auth, login))
                 found.append(("/".join(_server(server)), Credential(auth, place)))
     found.sort(key=itemgetter(0), reverse=True)
@@ -79,7 +79,7 @@ def full_name(image: str) -> tuple[str, str]:
     return "docker.io", image if path else f"library/{image}"
 
 
-def covers(server: str, image: str) -> bool:
+def matches_image(server: str, image: str) -> bool:
     """Returns whether a registry pattern matches an image.
 
     The host may contain globs, such as `*.example.com`; the path must be a prefix of the image's.
@@ -99,7 +99,7 @@ def _server(name: str) -> tuple[str, str]:
     return host, "" if path in ("v1", "v2") else path.removeprefix("v1/").removeprefix("v2/")
 
 
-def _hash(auth: cri.AuthConfig, login: Login) -> str:
+def _hash(auth: cri.AuthConfig, login: DockerAuthEntry) -> str:
     """The same hash as upstream's kubelet computes, so that both can read each other's records."""
     fields = {
         "username": auth.username,
@@ -122,11 +122,11 @@ def _logins(secret: FetchedSecret) -> Logins:
         if secret.kind == DOCKER_CONFIG:
             return msgspec.json.decode(secret.data.get(".dockerconfigjson", b"{}"), type=DockerConfig).auths or {}
         if secret.kind == DOCKER_CFG:
-            return msgspec.json.decode(secret.data.get(".dockercfg", b"{}"), type=dict[str, Login | None])
+            return msgspec.json.decode(secret.data.get(".dockercfg", b"{}"), type=dict[str, DockerAuthEntry | None])
     return {}
 
 
-def _auth(login: Login) -> cri.AuthConfig:
+def _auth(login: DockerAuthEntry) -> cri.AuthConfig:
     """Without the server's address: containerd parses it as a URL and rejects one with a port but no scheme."""
     username, password = login.username, login.password
     if login.auth and not username:

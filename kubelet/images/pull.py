@@ -9,12 +9,12 @@ from component_base.durations import format_duration
 from component_base.rpc import Code
 from kubelet import metrics
 from kubelet.backoff import Backoff
-from kubelet.cri.client import CriClient, RuntimeFailure
+from kubelet.config_object_cache import FetchedSecret
+from kubelet.cri.client import CriClient, CriError
 from kubelet.events import NORMAL, WARNING, Events, pod_reference
-from kubelet.images.access import ImageAccess
+from kubelet.images.credential_providers import NodeCredentials
 from kubelet.images.credentials import Credential, matching_credentials
-from kubelet.images.providers import NodeCredentials
-from kubelet.objects import FetchedSecret
+from kubelet.images.pull_manager import ImagePullManager
 from kubelet.pod import Container, Pod
 from skiff_pb.cri import runtime_pb2 as cri
 
@@ -39,7 +39,13 @@ class ImagePuller:
     """Pulls images according to imagePullPolicy, with credentials, back-off and a concurrency limit."""
 
     def __init__(
-        self, images: CriClient, access: ImageAccess, events: Events, clock: Clock, own: NodeCredentials, parallel: int
+        self,
+        images: CriClient,
+        access: ImagePullManager,
+        events: Events,
+        clock: Clock,
+        own: NodeCredentials,
+        parallel: int,
     ) -> None:
         self._images, self._access, self._events, self._clock = images, access, events, clock
         self._own = own
@@ -58,7 +64,7 @@ class ImagePuller:
         policy = container.imagePullPolicy or ("Always" if image.endswith(":latest") else "IfNotPresent")
         try:
             present = await self._images.image_status(image)
-        except RuntimeFailure as failure:
+        except CriError as failure:
             reason, message = "ImageInspectError", f'Failed to inspect image "{image}": {failure}'
             if failure.code is Code.INVALID_ARGUMENT:
                 reason, message = "InvalidImageName", f'couldn\'t parse image name "{image}": {failure.message}'
@@ -107,7 +113,7 @@ class ImagePuller:
             began = self._clock.monotonic()
             try:
                 present = await self._fetch(container.image, image, credentials, sandbox)
-            except (RuntimeFailure, OSError) as failure:
+            except (CriError, OSError) as failure:
                 now = self._clock.now()
                 self._backoff.next(key, now, now)
                 why = str(failure).removeprefix("rpc error: code = Unknown desc = ")
@@ -139,7 +145,7 @@ class ImagePuller:
         except asyncio.CancelledError:
             self._access.interrupt_pull(name)
             raise
-        except RuntimeFailure:
+        except CriError:
             await self._access.abandon_pull(name)
             raise
         await self._access.end_pull(name, present.id, used)
@@ -148,7 +154,7 @@ class ImagePuller:
     async def _present(self, image: str) -> cri.Image:
         present = await self._images.image_status(image)
         if present is None:
-            raise RuntimeFailure(Code.UNKNOWN, f"image {image} is missing right after its pull")
+            raise CriError(Code.UNKNOWN, f"image {image} is missing right after its pull")
         return present
 
     async def _try_credentials(
@@ -156,7 +162,7 @@ class ImagePuller:
     ) -> Credential | None:
         """The first credentials that the registry accepts; None if there were none to try."""
         for credential in credentials[:-1]:
-            with contextlib.suppress(RuntimeFailure):
+            with contextlib.suppress(CriError):
                 await self._images.pull(image, credential.auth, sandbox)
                 return credential
         last = credentials[-1] if credentials else None

@@ -1,6 +1,6 @@
 """Reports whether ports of this node are free, for Services of type LoadBalancer.
 
-Requests and results are Node annotations (`kubeclient/agreements/host_ports.py`). A port in use is rechecked every
+Requests and results are Node annotations (`kubeclient/contracts/host_ports.py`). A port in use is rechecked every
 `PERIOD` seconds, so that a Service gets it soon after it is freed. Without requests this costs nothing.
 """
 
@@ -12,8 +12,8 @@ from apimachinery import Obj
 from component_base.clock import Clock
 from component_base.listeners import listener
 from component_base.tasks import wait_at_most
-from kubeclient.agreements import host_ports
-from kubeclient.agreements.host_ports import FREE, QUESTION, Port
+from kubeclient.contracts import host_ports
+from kubeclient.contracts.host_ports import CHECK_REQUEST, FREE, Port
 from kubeclient.failures import failures
 from kubelet.api import Api, node_path
 from kubelet.pod import Pod
@@ -25,7 +25,7 @@ PERIOD = 10.0
 RESTART_SECONDS = 20.0
 
 
-class HostPorts:
+class HostPortChecker:
     def __init__(
         self, node: str, api: Api, clock: Clock, ips: Callable[[], Sequence[str]], pods: Callable[[], Sequence[Pod]]
     ) -> None:
@@ -59,7 +59,7 @@ class HostPorts:
             text = host_ports.answer(await asyncio.to_thread(holder_of, port, addresses, pods))
             if text != FREE:
                 self._free_since.pop(port, None)
-            elif note != QUESTION:
+            elif note != CHECK_REQUEST:
                 now = self._clock.monotonic()
                 if now - self._free_since.setdefault(port, now) < RESTART_SECONDS:
                     continue

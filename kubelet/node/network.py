@@ -14,15 +14,15 @@ from functools import lru_cache
 from pathlib import Path
 
 from component_base.pki import write_file
-from component_base.programs import run_program
+from component_base.subprocesses import run_program
 from kubelet.entry import BRIDGE, COMMENT, NETWORK
 from kubelet.node.bridge import repair
 
 log = logging.getLogger(__name__)
 
 FILE = "10-skiff.conflist"
-SWITCHES = {"net/ipv4/ip_forward": "1", "net/bridge/bridge-nf-call-iptables": "1"}
-SWITCHES_6 = {"net/ipv6/conf/all/forwarding": "1", "net/bridge/bridge-nf-call-ip6tables": "1"}
+SYSCTLS = {"net/ipv4/ip_forward": "1", "net/bridge/bridge-nf-call-iptables": "1"}
+IPV6_SYSCTLS = {"net/ipv6/conf/all/forwarding": "1", "net/bridge/bridge-nf-call-ip6tables": "1"}
 
 
 def configuration(pod_cidrs: Sequence[str], addresses: Path) -> str:
@@ -53,10 +53,10 @@ def warn_once(text: str) -> None:
     log.warning(text)
 
 
-def set_switches(pod_cidrs: Sequence[str], proc: Path = Path("/proc/sys")) -> None:
-    wanted = dict(SWITCHES)
+def set_sysctls(pod_cidrs: Sequence[str], proc: Path = Path("/proc/sys")) -> None:
+    wanted = dict(SYSCTLS)
     if any(ipaddress.ip_network(cidr).version == 6 for cidr in pod_cidrs):
-        wanted |= SWITCHES_6
+        wanted |= IPV6_SYSCTLS
         # Hosts that forward packets ignore what routers announce, such as the default route, unless this is 2.
         heard = (proc / "net/ipv6/conf").glob("*/accept_ra")
         wanted = {str(one.relative_to(proc)): "2" for one in heard} | wanted
@@ -96,7 +96,7 @@ async def prepare(pod_cidrs: Sequence[str], folder: Path | None, addresses: Path
     # The bridge's packet filter is a module on most kernels, and built in on some.
     if not Path("/proc/sys/net/bridge").exists() and (tool := shutil.which("modprobe")):  # noqa: ASYNC240
         await _run(tool, "br_netfilter")
-    await asyncio.to_thread(set_switches, pod_cidrs)
+    await asyncio.to_thread(set_sysctls, pod_cidrs)
     if folder is not None:
         text = configuration(pod_cidrs, addresses).encode()
         if await asyncio.to_thread(write_file, folder / FILE, text, 0o644):

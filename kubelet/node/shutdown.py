@@ -15,7 +15,7 @@ from component_base.tasks import first_of
 from kubelet.agent import Agent
 from kubelet.events import NORMAL
 from kubelet.pod import Pod
-from kubelet.shutdown_order import turns
+from kubelet.shutdown_order import group_by_priority
 from kubelet.sync.admit import PodFailure
 
 log = logging.getLogger(__name__)
@@ -25,7 +25,7 @@ RECONNECT = 60.0
 TERMINATED = "Terminated", "Pod was terminated in response to imminent node shutdown."
 
 
-class NodeShutdown:
+class ShutdownManager:
     """Holds a logind inhibitor lock, and terminates pods by priority when the machine shuts down."""
 
     def __init__(self, agent: Agent, logind_conf: Path = LOGIND_CONF) -> None:
@@ -53,7 +53,7 @@ class NodeShutdown:
         logind = await _manager(bus, "login1")
         seconds = sum(seconds for _, seconds in self._periods)
         if await logind.get_inhibit_delay_max_u_sec() < seconds * 1_000_000:
-            await self._ask_for(seconds, logind, await _manager(bus, "systemd1"))
+            await self._raise_inhibit_delay(seconds, logind, await _manager(bus, "systemd1"))
         self._agent.state.is_shutting_down = await logind.get_preparing_for_shutdown()  # since before a restart
         signals: asyncio.Queue[bool] = asyncio.Queue()
         logind.on_prepare_for_shutdown(signals.put_nowait)
@@ -65,14 +65,14 @@ class NodeShutdown:
                 while not await signals.get():
                     pass
                 self._now(True, "Shutdown manager detected shutdown event")
-                await self.end_pods()
+                await self.terminate_pods()
             finally:
                 os.close(lock)
             while await signals.get():
                 pass
             self._now(False, "Shutdown manager detected shutdown cancellation")
 
-    async def _ask_for(self, seconds: int, logind: Any, systemd: Any) -> None:
+    async def _raise_inhibit_delay(self, seconds: int, logind: Any, systemd: Any) -> None:
         """Raises TimeoutError if logind does not take so long a delay."""
         self._conf.parent.mkdir(parents=True, exist_ok=True)
         self._conf.write_text(f"[Login]\nInhibitDelayMaxSec={seconds}\n")
@@ -86,8 +86,8 @@ class NodeShutdown:
         self._agent.state.news.set()
         self._agent.event(NORMAL, "NodeShutdown", text)
 
-    async def end_pods(self) -> None:
-        for seconds, pods in turns(self._periods, self._agent.fleet.counted()):
+    async def terminate_pods(self) -> None:
+        for seconds, pods in group_by_priority(self._periods, self._agent.fleet.counted()):
             await first_of(self._clock.sleep(seconds), asyncio.gather(*(self._end(pod, seconds) for pod in pods)))
 
     async def _end(self, pod: Pod, seconds: int) -> None:

@@ -1,4 +1,4 @@
-"""One task for each probe of each running container. Plan and status read the verdicts as `Probed`.
+"""One task for each probe of each running container. Plan and status read the verdicts as `ProbeResults`.
 
 A probe belongs to a container id, so a restarted container starts anew. Liveness and readiness probes wait for the
 startup probe. Tasks sleep on the clock between probes, so tests can run them on virtual time.
@@ -13,11 +13,11 @@ from enum import StrEnum
 from component_base.clock import Clock
 from component_base.tasks import spawn
 from kubelet.events import WARNING, Events, pod_reference
-from kubelet.observed import ContainerSeen, PodSeen, Probed, State
 from kubelet.pod import Container, Pod, Probe
-from kubelet.prober.check import Outcome, ProbeTarget
+from kubelet.prober.probes import ProbeOutcome, ProbeTarget
+from kubelet.runtime_state import ProbeResults, RuntimeContainer, RuntimePod, State
 
-Check = Callable[[Probe, ProbeTarget], Awaitable[Outcome]]
+Check = Callable[[Probe, ProbeTarget], Awaitable[ProbeOutcome]]
 
 
 class ProbeKind(StrEnum):
@@ -64,7 +64,7 @@ class ProbeState:
         return changed
 
 
-class Prober:
+class ProbeManager:
     """Runs the startup, liveness and readiness probes of all running containers."""
 
     def __init__(self, check: Check, events: Events, clock: Clock, changed: Callable[[str], None]) -> None:
@@ -72,7 +72,7 @@ class Prober:
         #: By the pod's uid and the container's id.
         self._pods: dict[str, dict[str, dict[ProbeKind, ProbeState]]] = {}
 
-    def sync(self, pod: Pod, seen: PodSeen, node_ips: Sequence[str] = ()) -> None:
+    def sync(self, pod: Pod, seen: RuntimePod, node_ips: Sequence[str] = ()) -> None:
         """Starts and stops tasks so that exactly the pod's running containers are probed."""
         mine = self._pods.setdefault(pod.uid, {})
         running = {c.id: c for c in seen.containers if c.state == State.RUNNING}
@@ -92,12 +92,12 @@ class Prober:
             going = [kind for kind, one in probes.items() if kind != ProbeKind.READINESS and not one.settled]
             _stop(probes, going if liveness_only else ProbeKind)
 
-    def probed(self, uid: str) -> Probed:
+    def probed(self, uid: str) -> ProbeResults:
         def those(kind: ProbeKind, verdict: bool) -> frozenset[str]:
             mine = self._pods.get(uid, {}).items()
             return frozenset(one for one, probes in mine if kind in probes and probes[kind].verdict is verdict)
 
-        return Probed(
+        return ProbeResults(
             started=those(ProbeKind.STARTUP, True),
             ready=those(ProbeKind.READINESS, True),
             liveness_failed=those(ProbeKind.LIVENESS, False),
@@ -112,7 +112,7 @@ class Prober:
                     for result, count in state.counts.items():
                         yield (kind.value, result, *state.about), count
 
-    def _start(self, pod: Pod, container: Container, seen: ContainerSeen, ip: str) -> dict[ProbeKind, ProbeState]:
+    def _start(self, pod: Pod, container: Container, seen: RuntimeContainer, ip: str) -> dict[ProbeKind, ProbeState]:
         started = asyncio.Event()
         if container.startupProbe is None:
             started.set()
@@ -170,7 +170,7 @@ def _stop(probes: dict[ProbeKind, ProbeState], kinds: Iterable[ProbeKind]) -> No
             state.task.cancel()
 
 
-def _known(pod: Pod, seen: ContainerSeen, kind: ProbeKind) -> bool:
+def _known(pod: Pod, seen: RuntimeContainer, kind: ProbeKind) -> bool:
     """Whether the API already says that this container has started, or is ready: a restarted kubelet relies on it."""
     if kind == ProbeKind.LIVENESS:
         return False

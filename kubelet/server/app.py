@@ -10,31 +10,31 @@ from fastapi import FastAPI, Request, Response
 from fastapi.responses import JSONResponse, StreamingResponse
 
 from apimachinery.schema import yaml_body
-from component_base import indicators, metrics
+from component_base import metrics, sli_metrics
 from component_base.durations import format_duration
 from component_base.metrics_text import Family, labelled
 from kubelet.agent import Agent
-from kubelet.containers.counters import read_links
-from kubelet.cri.client import RuntimeFailure
-from kubelet.observed import ContainerSeen, State
-from kubelet.server.cadvisor import cadvisor_metrics, pod_links
+from kubelet.containers.cgroup_stats import read_network_stats
+from kubelet.cri.client import CriError
+from kubelet.runtime_state import RuntimeContainer, State
+from kubelet.server.cadvisor import cadvisor_metrics, pod_network_stats
 from kubelet.server.gauges import gauges
-from kubelet.server.logs import Heard, KubeletError, LogOptions, has_log, log_options, read_log
-from kubelet.server.stats import Stats, resource_metrics
+from kubelet.server.logs import KubeletError, LogOptions, LogReadOffsets, has_log, log_options, read_log
+from kubelet.server.stats import StatsProvider, resource_metrics
 from kubelet.server.streams import join
 from kubelet.server.summary import summary, volume_stats
 from kubelet.settings import CONFIGURATION
 from kubelet.sync.worker import PodWorker
 from serving.log_files import add_log_files
-from serving.plain_app import NOT_FOUND, plain_app, refusal
+from serving.plain_app import NOT_FOUND, error_response, plain_app
 from skiff_pb.cri import runtime_pb2 as cri
 
 
-def api(agent: Agent, stats: Stats, started: float) -> FastAPI:
+def api(agent: Agent, stats: StatsProvider, started: float) -> FastAPI:
     """Builds the FastAPI application of the kubelet API. Health checks and authentication happen in front of it."""
     app = plain_app("kubelet")
     _pod_routes(app, agent)
-    heard = Heard(agent.clock)
+    heard = LogReadOffsets(agent.clock)
     _stream_routes(app, agent, heard)
     _log_routes(app, agent, heard)
     _stats_routes(app, agent, stats, started)
@@ -44,15 +44,15 @@ def api(agent: Agent, stats: Stats, started: float) -> FastAPI:
     @app.exception_handler(404)
     async def missing(request: Request, error: Exception) -> Response:
         """Returns 404 with upstream's text, which depends on whether the path prefix is known."""
-        return refusal(404, "404: Page Not Found" if request.url.path.split("/")[1] in parts else NOT_FOUND)
+        return error_response(404, "404: Page Not Found" if request.url.path.split("/")[1] in parts else NOT_FOUND)
 
     @app.exception_handler(KubeletError)
     async def refused(request: Request, error: KubeletError) -> Response:
-        return refusal(error.code, error.text)
+        return error_response(error.code, error.text)
 
-    @app.exception_handler(RuntimeFailure)
-    async def failed(request: Request, error: RuntimeFailure) -> Response:
-        return refusal(500, str(error))
+    @app.exception_handler(CriError)
+    async def failed(request: Request, error: CriError) -> Response:
+        return error_response(500, str(error))
 
     return app
 
@@ -64,7 +64,7 @@ def _find(agent: Agent, namespace: str, name: str, uid: str = "") -> PodWorker:
     return worker
 
 
-def _running(worker: PodWorker, container: str) -> ContainerSeen:
+def _running(worker: PodWorker, container: str) -> RuntimeContainer:
     last = worker.seen.latest(container)
     if last is None or last.state is not State.RUNNING:
         raise KubeletError(404, f'container not found ("{container}")')
@@ -115,7 +115,7 @@ def _pod_routes(app: FastAPI, agent: Agent) -> None:
         return StreamingResponse(body(), media_type="application/octet-stream")
 
 
-def _stream_routes(app: FastAPI, agent: Agent, heard: Heard) -> None:
+def _stream_routes(app: FastAPI, agent: Agent, heard: LogReadOffsets) -> None:
     async def joined(request: Request, url: Callable[[], Awaitable[str]], query: str = "") -> Response:
         upgrade = request.scope.get("extensions", {}).get("skiff.upgrade")
         if upgrade is None:
@@ -184,7 +184,7 @@ def _streams(asked: Mapping[str, str]) -> dict[str, bool]:
     return {**wanted, "tty": tty}
 
 
-def _log_routes(app: FastAPI, agent: Agent, heard: Heard) -> None:
+def _log_routes(app: FastAPI, agent: Agent, heard: LogReadOffsets) -> None:
     @app.get("/containerLogs/{namespace}/{pod}/{container}")
     async def logs(request: Request, namespace: str, pod: str, container: str) -> Response:
         worker = _find(agent, namespace, pod)
@@ -208,7 +208,7 @@ def _log_routes(app: FastAPI, agent: Agent, heard: Heard) -> None:
         return StreamingResponse(read_log(path, options, agent.clock, runs, reached), media_type="text/plain")
 
 
-def log_source(worker: PodWorker, container: str, previous: bool) -> ContainerSeen:
+def log_source(worker: PodWorker, container: str, previous: bool) -> RuntimeContainer:
     """Returns the container attempt whose log is requested."""
     name = worker.pod.metadata.name
     attempts = [c for c in worker.seen.attempts(container) if c.log_path]
@@ -237,15 +237,15 @@ def _waits(worker: PodWorker, container: str) -> str:
     return ""
 
 
-def _stats_routes(app: FastAPI, agent: Agent, stats: Stats, started: float) -> None:
+def _stats_routes(app: FastAPI, agent: Agent, stats: StatsProvider, started: float) -> None:
     @app.get("/stats/summary")
     async def show_summary() -> Response:
         sample, pods = await stats.sample(), [worker.pod for worker in agent.fleet.workers.values()]
         uses = await agent.meter.look(pods)
         volumes = {pod.uid: volume_stats(pod, uses) for pod in pods}
         workers, root = list(agent.fleet.workers.values()), agent.settings.cgroup_root
-        networks = await asyncio.to_thread(pod_links, sample, workers, agent.cgroups, root)
-        networks[""] = read_links(os.getpid())
+        networks = await asyncio.to_thread(pod_network_stats, sample, workers, agent.cgroups, root)
+        networks[""] = read_network_stats(os.getpid())
         return JSONResponse(summary(sample, agent.settings.hostname, started, volumes, networks))
 
     @app.get("/metrics/resource")
@@ -260,7 +260,7 @@ def _stats_routes(app: FastAPI, agent: Agent, stats: Stats, started: float) -> N
 
     @app.get("/metrics/slis")
     async def health() -> Response:
-        return Response(indicators.exposition(), media_type=metrics.CONTENT_TYPE)
+        return Response(sli_metrics.exposition(), media_type=metrics.CONTENT_TYPE)
 
     @app.get("/metrics/probes")
     async def probes() -> Response:

@@ -5,10 +5,10 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
 from component_base.metrics_text import Family, labelled
-from kubelet.containers.cgroups import CgroupTree, pod_cgroup_path
-from kubelet.containers.counters import Counters, Links, first_process, read_counters, read_links
-from kubelet.machine import Machine
-from kubelet.server.stats import Sample, Usage
+from kubelet.containers.cgroup_stats import CgroupStats, Links, first_process, read_counters, read_network_stats
+from kubelet.containers.cgroups import CgroupManager, pod_cgroup_path
+from kubelet.machine import MachineInfo
+from kubelet.server.stats import StatsSample, Usage
 from kubelet.sync.worker import PodWorker
 
 _LABELS = ("container", "id", "image", "name", "namespace", "pod")
@@ -17,16 +17,16 @@ _SANDBOX_IMAGE = "pause"
 
 
 @dataclass(frozen=True, slots=True)
-class Row:
+class CadvisorRow:
     """The labels and statistics of one container, or of the whole node."""
 
     labels: str
     use: Usage
-    counted: Counters
+    counted: CgroupStats
 
 
 #: Name, type, value for a container.
-_VALUES: tuple[tuple[str, str, Callable[[Row], float]], ...] = (
+_VALUES: tuple[tuple[str, str, Callable[[CadvisorRow], float]], ...] = (
     ("container_cpu_cfs_periods_total", "counter", lambda row: row.counted.periods),
     ("container_cpu_cfs_throttled_periods_total", "counter", lambda row: row.counted.throttled_periods),
     ("container_cpu_cfs_throttled_seconds_total", "counter", lambda row: row.counted.throttled_seconds),
@@ -48,7 +48,7 @@ _LIMITED = ("container_cpu_cfs_", "container_spec_cpu_quota")
 
 
 def cadvisor_metrics(
-    sample: Sample, workers: Sequence[PodWorker], cgroups: CgroupTree, root: str, machine: Machine
+    sample: StatsSample, workers: Sequence[PodWorker], cgroups: CgroupManager, root: str, machine: MachineInfo
 ) -> str:
     """Renders /metrics/cadvisor. `root` is the kubepods cgroup. Blocks on a few files per container."""
     paths = {worker.pod.uid: pod_cgroup_path(worker.pod, root) for worker in workers}
@@ -61,19 +61,21 @@ def cadvisor_metrics(
             place = f"{paths[use.uid]}/{use.id}"
             image = images.get((use.uid, use.name), "")
             labels = labelled(_LABELS, (use.name, place, image, use.id, use.namespace, use.pod))
-            rows.append(Row(labels, use, read_counters(cgroups, place)))
+            rows.append(CadvisorRow(labels, use, read_counters(cgroups, place)))
     node = labelled(_LABELS, ("", "/", "", "", "", ""))
-    links, networks = [(node, read_links(os.getpid()))], pod_links(sample, workers, cgroups, root)
+    links, networks = [(node, read_network_stats(os.getpid()))], pod_network_stats(sample, workers, cgroups, root)
     for worker in workers:
         uid, meta, sandbox = worker.pod.uid, worker.pod.metadata, worker.seen.sandbox
         if uid in networks and sandbox is not None:
             place = f"{paths[uid]}/{sandbox.id}"
             labels = labelled(_LABELS, ("", place, _SANDBOX_IMAGE, sandbox.id, meta.namespace, meta.name))
             links.append((labels, networks[uid]))
-    return _text(sample, [*rows, Row(node, sample.node, Counters())], links, machine)
+    return _text(sample, [*rows, CadvisorRow(node, sample.node, CgroupStats())], links, machine)
 
 
-def pod_links(sample: Sample, workers: Iterable[PodWorker], cgroups: CgroupTree, root: str) -> dict[str, Links]:
+def pod_network_stats(
+    sample: StatsSample, workers: Iterable[PodWorker], cgroups: CgroupManager, root: str
+) -> dict[str, Links]:
     """Returns network interface statistics by pod UID, except for hostNetwork pods. Blocks."""
     running = {use.uid: use.id for use in sample.containers}  # all containers of a pod share one network
     found = {}
@@ -81,11 +83,13 @@ def pod_links(sample: Sample, workers: Iterable[PodWorker], cgroups: CgroupTree,
         uid, sandbox = worker.pod.uid, worker.seen.sandbox
         if sandbox is not None and not sandbox.host_network and uid in running:
             process = first_process(cgroups, f"{pod_cgroup_path(worker.pod, root)}/{running[uid]}")
-            found[uid] = read_links(process) if process else {}
+            found[uid] = read_network_stats(process) if process else {}
     return found
 
 
-def _text(sample: Sample, rows: Sequence[Row], links: Sequence[tuple[str, Links]], machine: Machine) -> str:
+def _text(
+    sample: StatsSample, rows: Sequence[CadvisorRow], links: Sequence[tuple[str, Links]], machine: MachineInfo
+) -> str:
     def family(name: str, kind: str, values: Iterable[tuple[str, float]], at: float | None = sample.at) -> str:
         return Family(name, kind, name.replace("_", " "), values, at).text()
 

@@ -9,15 +9,15 @@ from component_base.metrics_text import Family, labelled
 from kubeclient import certificate_files
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubelet.agent import Agent
-from kubelet.observed import State
 from kubelet.pod import Pod
+from kubelet.runtime_state import State
 from kubelet.sync.worker import PodWorker
-from kubelet.volumes.claims import claim_name
-from kubelet.volumes.setup import plugin_name
-from kubelet.volumes.usage import VolumeUse
+from kubelet.volumes.persistent_volumes import claim_name
+from kubelet.volumes.usage import VolumeStats
+from kubelet.volumes.volume_manager import plugin_name
 
 
-def gauges(agent: Agent, workers: Sequence[PodWorker], uses: Mapping[tuple[str, str], VolumeUse]) -> str:
+def gauges(agent: Agent, workers: Sequence[PodWorker], uses: Mapping[tuple[str, str], VolumeStats]) -> str:
     """Renders the pod, volume and certificate gauges. Blocks to read certificates.
 
     `uses` holds volume statistics by (pod UID, volume name).
@@ -75,9 +75,9 @@ def _volumes(agent: Agent, workers: Sequence[PodWorker]) -> Iterator[Family]:
     yield _gauge("volume_manager_total_volumes", "Volumes of this node's pods, by what holds them", values)
 
 
-def _claims(workers: Sequence[PodWorker], uses: Mapping[tuple[str, str], VolumeUse]) -> Iterator[Family]:
+def _claims(workers: Sequence[PodWorker], uses: Mapping[tuple[str, str], VolumeStats]) -> Iterator[Family]:
     """A claim that several pods use is reported once."""
-    found: dict[str, VolumeUse] = {}
+    found: dict[str, VolumeStats] = {}
     for pod in (worker.pod for worker in workers):
         for volume in pod.spec.volumes or ():
             use, claim = uses.get((pod.uid, volume.name)), claim_name(pod, volume)

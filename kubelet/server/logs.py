@@ -9,14 +9,14 @@ from typing import BinaryIO
 
 from apimachinery import timestamps
 from component_base.clock import Clock
-from component_base.shared_trees import open_own
+from component_base.safe_paths import open_no_symlinks
 from kubelet.containers.config import OWN_PARTS
 
 CHUNK = 1 << 16
 #: Seconds between checks of a log that a client follows.
 FOLLOW_POLL = 0.1
 #: An attach so many seconds after a client has read the log counts as the same client's.
-HEARD_SECONDS = 10.0
+READ_OFFSET_TTL = 10.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,7 +123,7 @@ class LineFilter:
 
 def open_log(path: Path) -> BinaryIO:
     """Opens a log without following symlinks: a pod that can write to the log directory could expose host files."""
-    return os.fdopen(open_own(path, OWN_PARTS, os.O_RDONLY | os.O_NONBLOCK), "rb")
+    return os.fdopen(open_no_symlinks(path, OWN_PARTS, os.O_RDONLY | os.O_NONBLOCK), "rb")
 
 
 def has_log(path: Path) -> bool:
@@ -134,7 +134,7 @@ def has_log(path: Path) -> bool:
     return True
 
 
-class Heard:
+class LogReadOffsets:
     """Caches how far each container's log was read shortly before an attach.
 
     `kubectl run -i` reads the log and then attaches, and would print early output twice. The kubelet cannot tell
@@ -148,7 +148,7 @@ class Heard:
     def note(self, container: str, position: int) -> None:
         now = self._clock.monotonic()
         self._known = {one: known for one, known in self._known.items() if known[0] > now}
-        self._known[container] = (now + HEARD_SECONDS, position)
+        self._known[container] = (now + READ_OFFSET_TTL, position)
 
     def query(self, container: str) -> str:
         """Returns the query for the URL of an attach, with the length of the log that the client has read."""

@@ -9,8 +9,8 @@ from component_base.metrics_text import Family, labelled
 from component_base.processes import server_of
 from kubelet.agent import Agent
 from kubelet.containers import config as keys
-from kubelet.machine import Disk, memory_use, process_use, read_disk
-from kubelet.observed import State
+from kubelet.machine import FilesystemStats, memory_use, process_use, read_disk
+from kubelet.runtime_state import State
 from skiff_pb.cri import runtime_pb2 as cri
 
 FIRST_GAP = 0.5
@@ -43,29 +43,29 @@ class Usage:
 
 
 @dataclass(frozen=True, slots=True)
-class Sample:
+class StatsSample:
     at: float
     containers: tuple[Usage, ...] = ()
     node: Usage = Usage()
     #: Memory.
     node_available: int = 0
-    disk: Disk = field(default_factory=lambda: Disk(0, 0, 0, 0))
+    disk: FilesystemStats = field(default_factory=lambda: FilesystemStats(0, 0, 0, 0))
     images_disk: int = 0
     #: `kubelet`, and `runtime` for the process that serves its calls.
     services: tuple[Usage, ...] = ()
 
 
-class Stats:
+class StatsProvider:
     """Samples the CPU, memory and disk usage of containers and the node on demand."""
 
     def __init__(self, agent: Agent) -> None:
         self._agent = agent
         self._clock = agent.clock
-        self._last: Sample | None = None
+        self._last: StatsSample | None = None
         self._ended_at = -FRESH_SECONDS
-        self._measuring: asyncio.Future[Sample] | None = None
+        self._measuring: asyncio.Future[StatsSample] | None = None
 
-    async def sample(self) -> Sample:
+    async def sample(self) -> StatsSample:
         """Returns current resource usage. Concurrent callers share one measurement or its error; results are cached
         briefly.
         """
@@ -75,7 +75,7 @@ class Stats:
             self._measuring = asyncio.ensure_future(self._renew())
         return await asyncio.shield(self._measuring)
 
-    async def _renew(self) -> Sample:
+    async def _renew(self) -> StatsSample:
         try:
             if self._last is None:
                 # A rate needs two samples, so the first request waits for the second one.
@@ -87,7 +87,7 @@ class Stats:
         finally:
             self._measuring = None
 
-    async def _measure(self, now: float) -> Sample:
+    async def _measure(self, now: float) -> StatsSample:
         last, agent = self._last, self._agent
         elapsed = now - last.at if last is not None else 0.0
         known = [last.node, *last.services, *last.containers] if last is not None else []
@@ -102,7 +102,7 @@ class Stats:
         node_cpu = await asyncio.to_thread(agent.cgroups.cpu_seconds, "/")
         memory, disk = memory_use(), await asyncio.to_thread(read_disk, agent.settings.root)
         used = agent.machine.memory_bytes - memory.available
-        return Sample(
+        return StatsSample(
             at=now,
             containers=tuple(_use(one, starts[one.attributes.id], rate) for one in found),
             node=Usage(
@@ -151,7 +151,7 @@ def _use(stats: cri.ContainerStats, started: float, rate: Rate) -> Usage:
     )
 
 
-def resource_metrics(sample: Sample) -> str:
+def resource_metrics(sample: StatsSample) -> str:
     """Renders /metrics/resource, which metrics-server scrapes."""
     pods: dict[str, list[Usage]] = {}
     for use in sample.containers:

@@ -3,14 +3,14 @@
 from collections.abc import Mapping
 
 from apimachinery import Obj, timestamps
-from kubelet.containers.counters import Links
+from kubelet.containers.cgroup_stats import Links
 from kubelet.pod import Pod
-from kubelet.server.stats import Sample, Usage
-from kubelet.volumes.claims import claim_name
-from kubelet.volumes.usage import VolumeUse
+from kubelet.server.stats import StatsSample, Usage
+from kubelet.volumes.persistent_volumes import claim_name
+from kubelet.volumes.usage import VolumeStats
 
 
-def volume_stats(pod: Pod, uses: Mapping[tuple[str, str], VolumeUse]) -> list[Obj]:
+def volume_stats(pod: Pod, uses: Mapping[tuple[str, str], VolumeStats]) -> list[Obj]:
     """Returns a pod's VolumeStats entries. `uses` is keyed by (pod UID, volume name)."""
     found: list[Obj] = []
     for volume in pod.spec.volumes or ():
@@ -40,7 +40,7 @@ def network_stats(links: Links, at: float) -> Obj:
 
 
 def summary(
-    sample: Sample, node: str, started: float, volumes: Mapping[str, list[Obj]], networks: Mapping[str, Links]
+    sample: StatsSample, node: str, started: float, volumes: Mapping[str, list[Obj]], networks: Mapping[str, Links]
 ) -> Obj:
     """Builds the /stats/summary response.
 
@@ -49,7 +49,7 @@ def summary(
     stamp = timestamps.format(sample.at)
     disk, node_use = sample.disk, sample.node
     fs = _filesystem(
-        VolumeUse(disk.total, disk.free, node_use.disk, disk.inodes, disk.inodes_free, node_use.inodes, sample.at)
+        VolumeStats(disk.total, disk.free, node_use.disk, disk.inodes, disk.inodes_free, node_use.inodes, sample.at)
     )
     pods: dict[str, list[Usage]] = {}
     for use in sample.containers:
@@ -75,7 +75,7 @@ def summary(
     }
 
 
-def _filesystem(use: VolumeUse) -> Obj:
+def _filesystem(use: VolumeStats) -> Obj:
     return {
         "time": timestamps.format(use.at),
         "availableBytes": use.available,

@@ -12,10 +12,10 @@ import msgspec
 from apimachinery import Obj, timestamps
 from apimachinery.quantity import ZERO, Quantity
 from kinds.podspec.node_matching import NodeSelector, Taint, node_matches, tolerates
-from kinds.podspec.resources import Amounts, together
-from kubelet import thresholds
+from kinds.podspec.resources import ResourceList, aggregate_containers
+from kubelet import eviction_thresholds
 from kubelet.containers.resources import is_critical, pod_total, qos_class
-from kubelet.containers.security import apparmor_complaint
+from kubelet.containers.security import validate_apparmor
 from kubelet.containers.sysctls import AllowedSysctls, allowed_sysctls
 from kubelet.pod import Amount, Pod, Port
 
@@ -32,7 +32,7 @@ class PodFailure:
 
 
 @dataclass(frozen=True, slots=True)
-class NodeOffer:
+class NodeAdmissionInfo:
     """The node's properties that admission checks."""
 
     name: str
@@ -50,7 +50,7 @@ class NodeOffer:
     static_cpus: bool = False
 
 
-def admit(pod: Pod, others: Iterable[Pod], node: NodeOffer) -> PodFailure | None:
+def admit(pod: Pod, others: Iterable[Pod], node: NodeAdmissionInfo) -> PodFailure | None:
     """Returns why a pod is rejected, or None to admit it. `others` are the admitted pods that have not terminated."""
     wanted_os = (pod.spec.nodeSelector or {}).get("kubernetes.io/os")
     if wanted_os is not None and wanted_os != node.labels.get("kubernetes.io/os", "linux"):
@@ -67,39 +67,39 @@ def admit(pod: Pod, others: Iterable[Pod], node: NodeOffer) -> PodFailure | None
         or _affinity(pod, node)
         or _ports(pod, others)
         or _taints(pod, node)
-        or lack_of_resources(pod, together(map(pod_requests, others), ()), len(others), node)
+        or check_resource_fit(pod, aggregate_containers(map(pod_requests, others), ()), len(others), node)
     )
 
 
-def _pressures(pod: Pod, node: NodeOffer) -> PodFailure | None:
+def _pressures(pod: Pod, node: NodeAdmissionInfo) -> PodFailure | None:
     """With memory pressure only, the node still accepts pods that request memory, and those that tolerate the taint."""
     if not node.pressures or is_critical(pod):
         return None
-    if tuple(node.pressures) == (thresholds.MEMORY,):
+    if tuple(node.pressures) == (eviction_thresholds.MEMORY,):
         taint = Taint("node.kubernetes.io/memory-pressure", "NoSchedule")
         if qos_class(pod) != "BestEffort" or any(tolerates(t, taint) for t in pod.spec.tolerations or ()):
             return None
     return PodFailure("Evicted", f"The node had condition: [{' '.join(node.pressures)}]. ")
 
 
-def _unprotected(pod: Pod, node: NodeOffer) -> PodFailure | None:
+def _unprotected(pod: Pod, node: NodeAdmissionInfo) -> PodFailure | None:
     """A pod must not run without a security feature that it needs and this node lacks."""
     if text := node.sysctls.complaint(pod):
         return PodFailure("SysctlForbidden", f"forbidden sysctl: {text}")
     if pod.spec.securityContext.supplementalGroupsPolicy == "Strict" and not node.strict_groups:
         text = "SupplementalGroupsPolicy=Strict is not supported in this node"
         return PodFailure("SupplementalGroupsPolicyNotSupported", text)
-    if text := apparmor_complaint(pod, node.apparmor):
+    if text := validate_apparmor(pod, node.apparmor):
         return PodFailure("AppArmor", f"Cannot enforce AppArmor: {text}")
     return None
 
 
-def pod_requests(pod: Pod) -> Amounts:
+def pod_requests(pod: Pod) -> ResourceList:
     """Returns a pod's effective requests. The apiserver has already defaulted missing requests to the limits."""
     return pod_total(pod, "requests")
 
 
-def lack_of_resources(pod: Pod, used: Amounts, count: int, node: NodeOffer) -> PodFailure | None:
+def check_resource_fit(pod: Pod, used: ResourceList, count: int, node: NodeAdmissionInfo) -> PodFailure | None:
     """Returns an OutOf… rejection if a pod does not fit alongside `count` pods that request `used`; otherwise None."""
     offered, used = {"pods": 110, **node.allocatable}, {**used, "pods": Quantity.of(count)}
     claimed = {resource for _, resource in pod.claimed}
@@ -118,7 +118,7 @@ def lack_of_resources(pod: Pod, used: Amounts, count: int, node: NodeOffer) -> P
     return None
 
 
-def victims(pod: Pod, others: Sequence[Pod], node: NodeOffer) -> list[Pod]:
+def preemption_victims(pod: Pod, others: Sequence[Pod], node: NodeAdmissionInfo) -> list[Pod]:
     """Returns the pods to preempt so that a critical pod fits; empty if preempting all would not suffice.
 
     Prefers BestEffort pods and takes Guaranteed pods last, then as few pods as possible with the smallest requests.
@@ -127,8 +127,8 @@ def victims(pod: Pod, others: Sequence[Pod], node: NodeOffer) -> list[Pod]:
 
     def fits(ended: Sequence[Pod]) -> bool:
         gone = {one.uid for one in ended}
-        used = together((amounts for uid, amounts in requests.items() if uid not in gone), ())
-        return lack_of_resources(pod, used, len(others) - len(ended), node) is None
+        used = aggregate_containers((amounts for uid, amounts in requests.items() if uid not in gone), ())
+        return check_resource_fit(pod, used, len(others) - len(ended), node) is None
 
     def is_less(one: Pod) -> bool:
         return not is_critical(one) or (one.spec.priority is not None and one.spec.priority < (pod.spec.priority or 0))
@@ -145,7 +145,7 @@ def victims(pod: Pod, others: Sequence[Pod], node: NodeOffer) -> list[Pod]:
     return min(found, key=len) if fits(small_first) else []
 
 
-def _affinity(pod: Pod, node: NodeOffer) -> PodFailure | None:
+def _affinity(pod: Pod, node: NodeAdmissionInfo) -> PodFailure | None:
     required = ((pod.spec.affinity or {}).get("nodeAffinity") or {}).get(
         "requiredDuringSchedulingIgnoredDuringExecution"
     )
@@ -172,7 +172,7 @@ def host_ports_of(pod: Pod) -> list[Port]:
     return [port for container in pod.lasting for port in container.ports or () if port.hostPort]
 
 
-def _taints(pod: Pod, node: NodeOffer) -> PodFailure | None:
+def _taints(pod: Pod, node: NodeAdmissionInfo) -> PodFailure | None:
     """Only NoExecute counts here, and not for static pods, which belong to the node."""
     if pod.is_static:
         return None
@@ -194,7 +194,7 @@ def deadline(pod: Pod, status: Obj) -> float | None:
     return None if limit is None or not started else timestamps.parse(started) + limit
 
 
-def refused_status(pod: Pod, refusal: PodFailure, now: float) -> Obj:
+def rejected_status(pod: Pod, refusal: PodFailure, now: float) -> Obj:
     """Returns the Failed status of a pod that was rejected before it had a container."""
     status: Obj = {
         "phase": "Failed",

@@ -12,14 +12,14 @@ from msgspec import structs
 from apimachinery import Obj
 from apimachinery.conditions import condition
 from apimachinery.quantity import ZERO
-from kinds.podspec.resources import amounts, together
+from kinds.podspec.resources import aggregate_containers, amounts
 from kubelet.containers.resources import qos_class, resources_text
 from kubelet.events import NORMAL, WARNING, Events, pod_reference
 from kubelet.pod import Container, Pod, Resources
-from kubelet.sync.admit import NodeOffer, PodFailure, lack_of_resources, pod_requests
+from kubelet.sync.admit import NodeAdmissionInfo, PodFailure, check_resource_fit, pod_requests
 
 
-class Allocation:
+class PodAllocation:
     """A pod's desired and allocated resources. `pod` carries the allocated resources, and other
     components act on it.
     """
@@ -27,7 +27,7 @@ class Allocation:
     def __init__(self, pod: Pod) -> None:
         #: The pod as it is in the API.
         self.wanted = pod
-        self.pod = _with_resources(pod, *_told(pod))
+        self.pod = _with_resources(pod, *_resources_from_status(pod))
         #: Why a resize has to wait, with the reason `Deferred` or `Infeasible`, and since when.
         self.pending: tuple[str, str] | None = None
         self.since = math.inf
@@ -53,7 +53,9 @@ class Allocation:
         """
         before, self.wanted = self.pod, pod
         members = {container.name: container.resources for container in before.lasting}
-        self.pod = _with_resources(pod, *((members, before.spec.resources) if admitted else _told(pod)))
+        self.pod = _with_resources(
+            pod, *((members, before.spec.resources) if admitted else _resources_from_status(pod))
+        )
         if not self.is_due:
             self.pending, self.since = None, math.inf
 
@@ -89,13 +91,13 @@ class Allocation:
         return grows, -(self.wanted.spec.priority or 0), qos_class(self.wanted) != "Guaranteed", self.since
 
 
-class Room:
+class NodeResourcePool:
     """The node's allocatable resources and its pods' requests, summed once for all pending resizes."""
 
-    def __init__(self, pods: Iterable[Pod], node: NodeOffer) -> None:
+    def __init__(self, pods: Iterable[Pod], node: NodeAdmissionInfo) -> None:
         self._node = node
         self._requests = {pod.uid: pod_requests(pod) for pod in pods}
-        self._used = together(self._requests.values(), ())
+        self._used = aggregate_containers(self._requests.values(), ())
 
     def give(self, pod: Pod) -> PodFailure | None:
         """Replaces a pod's reservation with its new requests. If they do not fit, changes nothing and returns why."""
@@ -104,16 +106,16 @@ class Room:
             text = 'Resize is infeasible for Guaranteed Pods alongside CPU Manager policy "static"'
             return PodFailure("Infeasible", text)
         others = {name: amount - had.get(name, ZERO) for name, amount in self._used.items()}
-        rejection = lack_of_resources(pod, others, len(self._requests) - 1, self._node)
+        rejection = check_resource_fit(pod, others, len(self._requests) - 1, self._node)
         if rejection is None:
             self._requests[pod.uid] = pod_requests(pod)
-            self._used = together((others, self._requests[pod.uid]), ())
+            self._used = aggregate_containers((others, self._requests[pod.uid]), ())
         return rejection
 
 
 def grant_resizes(
-    waiting: Iterable[Allocation], give: Callable[[Pod], PodFailure | None], now: float, events: Events
-) -> list[Allocation]:
+    waiting: Iterable[PodAllocation], give: Callable[[Pod], PodFailure | None], now: float, events: Events
+) -> list[PodAllocation]:
     """Accepts the pending resizes that fit. Returns the allocations that changed.
 
     `give` reserves a pod's resources, or returns why it cannot. A resize may grow one resource and shrink another, so
@@ -121,7 +123,7 @@ def grant_resizes(
     """
     left = sorted(waiting, key=lambda allocation: allocation.urgency)
     rejections: dict[int, PodFailure] = {}
-    granted: list[Allocation] = []
+    granted: list[PodAllocation] = []
     known = -1
     while known < len(granted):
         known = len(granted)
@@ -169,7 +171,7 @@ def _with_resources(pod: Pod, members: dict[str, Resources], whole: Resources | 
     return structs.replace(pod, spec=changed)
 
 
-def _told(pod: Pod) -> tuple[dict[str, Resources], Resources | None]:
+def _resources_from_status(pod: Pod) -> tuple[dict[str, Resources], Resources | None]:
     """The resources that containers and the pod as a whole have by the pod's status."""
     names = {container.name for container in pod.lasting}
     entries = [*(pod.status.get("initContainerStatuses") or ()), *(pod.status.get("containerStatuses") or ())]

@@ -4,16 +4,16 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from apimachinery import Obj, timestamps
-from kubelet.observed import PodSeen, Probed, Waiting
 from kubelet.pod import Pod
+from kubelet.runtime_state import ProbeResults, RuntimePod, Waiting
 from kubelet.sync.admit import PodFailure
 from kubelet.sync.plan import can_restart_all, is_outdated, restarted_at
 
 #: Conditions that are removed when they are no longer true.
-PASSING = ("PodResizeInProgress", "PodResizePending")
+TRANSIENT_CONDITIONS = ("PodResizeInProgress", "PodResizePending")
 OWNED = (
     *("PodReadyToStartContainers", "Initialized", "Ready", "ContainersReady", "PodScheduled"),
-    *("AllContainersRestarting", *PASSING),
+    *("AllContainersRestarting", *TRANSIENT_CONDITIONS),
 )
 
 #: The reason of the condition DisruptionTarget if the kubelet ends a pod; others write this condition, too.
@@ -29,10 +29,10 @@ def is_own(condition: Obj) -> bool:
 @dataclass(frozen=True, slots=True)
 class StatusInputs:
     pod: Pod
-    seen: PodSeen
+    seen: RuntimePod
     now: float
     qos_class: str
-    probed: Probed = field(default_factory=Probed)
+    probed: ProbeResults = field(default_factory=ProbeResults)
     waiting: Mapping[str, Waiting] = field(default_factory=dict)
     #: The node's addresses.
     host_ips: tuple[str, ...] = ()
@@ -63,24 +63,24 @@ def pod_conditions(
     previous = {c["type"]: c for c in pod.status.get("conditions") or ()}
     containers_ready = _containers_ready(pod, phase, inits, statuses)
     wanted = {
-        "PodReadyToStartContainers": _verdict(is_there and (phase not in _ENDED or bool(given.seen.running))),
+        "PodReadyToStartContainers": _condition(is_there and (phase not in _ENDED or bool(given.seen.running))),
         "Initialized": _initialized(phase, incomplete(pod, inits, statuses)),
         "Ready": _ready(pod, containers_ready, previous),
         "ContainersReady": containers_ready,
-        "PodScheduled": _verdict(True),
+        "PodScheduled": _condition(True),
     }
     if can_restart_all(pod):  # whether one has restarted the whole pod, and others have not started again yet
         latest, began = (given.seen.latest(one.name) for one in pod.members), restarted_at(pod, given.seen)
-        wanted["AllContainersRestarting"] = _verdict(False, _ENDED.get(phase, ""))
+        wanted["AllContainersRestarting"] = _condition(False, _ENDED.get(phase, ""))
         if phase not in _ENDED and any(last is not None and is_outdated(last, began) for last in latest):
             text = "container exited with restart policy rule"
-            wanted["AllContainersRestarting"] = _verdict(True, "RestartAllContainersStarted", text)
+            wanted["AllContainersRestarting"] = _condition(True, "RestartAllContainersStarted", text)
     if resizing:
-        wanted["PodResizeInProgress"] = _verdict(True, "Error" if given.resize_error else "", given.resize_error)
+        wanted["PodResizeInProgress"] = _condition(True, "Error" if given.resize_error else "", given.resize_error)
     if given.resize_waits is not None:
-        wanted["PodResizePending"] = _verdict(True, *given.resize_waits)
+        wanted["PodResizePending"] = _condition(True, *given.resize_waits)
     if end is not None and end.disrupts and not given.seen.running:
-        wanted["DisruptionTarget"] = _verdict(True, EVICTED, end.message)
+        wanted["DisruptionTarget"] = _condition(True, EVICTED, end.message)
     result = []
     for kind, verdict in wanted.items():
         before = previous.get(kind, {})
@@ -89,10 +89,10 @@ def pod_conditions(
         result.append({"type": kind, **verdict, **stamps})
         if pod.metadata.generation:
             result[-1]["observedGeneration"] = pod.metadata.generation
-    return result + [c for kind, c in previous.items() if kind not in wanted and kind not in PASSING]
+    return result + [c for kind, c in previous.items() if kind not in wanted and kind not in TRANSIENT_CONDITIONS]
 
 
-def _verdict(ok: bool, reason: str = "", message: str = "") -> Obj:
+def _condition(ok: bool, reason: str = "", message: str = "") -> Obj:
     verdict = {"status": "True" if ok else "False", "reason": reason, "message": message}
     return {key: text for key, text in verdict.items() if text}
 
@@ -100,8 +100,8 @@ def _verdict(ok: bool, reason: str = "", message: str = "") -> Obj:
 def _initialized(phase: str, missing: Sequence[str]) -> Obj:
     if missing and phase != "Succeeded":
         text = f"containers with incomplete status: [{' '.join(missing)}]"
-        return _verdict(False, "ContainersNotInitialized", text)
-    return _verdict(True, "PodCompleted" if phase == "Succeeded" else "")
+        return _condition(False, "ContainersNotInitialized", text)
+    return _condition(True, "PodCompleted" if phase == "Succeeded" else "")
 
 
 def incomplete(pod: Pod, inits: Sequence[Obj], statuses: Sequence[Obj]) -> list[str]:
@@ -116,12 +116,12 @@ def incomplete(pod: Pod, inits: Sequence[Obj], statuses: Sequence[Obj]) -> list[
 
 def _containers_ready(pod: Pod, phase: str, inits: Sequence[Obj], statuses: Sequence[Obj]) -> Obj:
     if phase in _ENDED:
-        return _verdict(False, _ENDED[phase])
+        return _condition(False, _ENDED[phase])
     by_name = {s["name"]: s for s in (*inits, *statuses)}
     unready = [c.name for c in pod.lasting if not by_name.get(c.name, {}).get("ready")]
     if unready:
-        return _verdict(False, "ContainersNotReady", f"containers with unready status: [{' '.join(unready)}]")
-    return _verdict(True)
+        return _condition(False, "ContainersNotReady", f"containers with unready status: [{' '.join(unready)}]")
+    return _condition(True)
 
 
 def _ready(pod: Pod, containers_ready: Obj, previous: dict[str, Obj]) -> Obj:
@@ -135,5 +135,5 @@ def _ready(pod: Pod, containers_ready: Obj, previous: dict[str, Obj]) -> Obj:
         elif condition.get("status") != "True":
             messages.append(f'the status of {name} is not "True", but {condition.get("status")}')
     if messages:
-        return _verdict(False, "ReadinessGatesNotReady", ", ".join(messages))
+        return _condition(False, "ReadinessGatesNotReady", ", ".join(messages))
     return containers_ready

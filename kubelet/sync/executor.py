@@ -9,19 +9,19 @@ from kubelet import metrics
 from kubelet.backoff import Backoff
 from kubelet.containers.cgroups import pod_cgroup_path
 from kubelet.containers.config import log_directory, sandbox_config
+from kubelet.containers.config_inputs import ConfigError
 from kubelet.containers.dns import host_name_and_domain, parse_resolv_conf, pod_resolver
-from kubelet.containers.facts import ConfigError
-from kubelet.containers.user_ranges import own_users
-from kubelet.cri.client import RuntimeFailure
-from kubelet.cri.observe import addresses
-from kubelet.devices.claims import ClaimError
+from kubelet.containers.user_namespaces import allocate_user_namespace
+from kubelet.cri.client import CriError
+from kubelet.cri.runtime_status import addresses
+from kubelet.devices.dra_manager import ClaimError
 from kubelet.events import NORMAL, WARNING, pod_reference
 from kubelet.images.pull import LaunchError
-from kubelet.observed import PodSeen, State, Waiting
 from kubelet.pod import Pod
-from kubelet.sync.announce import Unanswered
-from kubelet.sync.launch import Launcher, Site
-from kubelet.sync.parts import NodeParts
+from kubelet.runtime_state import RuntimePod, State, Waiting
+from kubelet.sync.dependencies import KubeletDependencies
+from kubelet.sync.launch import ContainerLauncher, SandboxContext
+from kubelet.sync.network_policy_gate import PolicyTimeoutError
 from kubelet.sync.plan import RESIZE, PodActions, backoff_key, decided_at, is_outdated, restarted_at, restarts_all
 from skiff_pb.cri import runtime_pb2 as cri
 
@@ -39,7 +39,7 @@ CONTAINER_TYPES = {
 
 
 @dataclass(slots=True)
-class Progress:
+class SyncResult:
     """The result of executing PodActions. `waiting` holds containers that could not start; `retry_at` is pod-wide."""
 
     waiting: dict[str, Waiting] = field(default_factory=dict)
@@ -48,16 +48,16 @@ class Progress:
     changed: bool = False
 
 
-class Executor:
-    def __init__(self, parts: NodeParts) -> None:
+class PodActionExecutor:
+    def __init__(self, parts: KubeletDependencies) -> None:
         self._parts = parts
-        self._launcher = Launcher(parts)
+        self._launcher = ContainerLauncher(parts)
 
-    async def carry_out(self, pod: Pod, seen: PodSeen, actions: PodActions, backoff: Backoff) -> Progress:
+    async def carry_out(self, pod: Pod, seen: RuntimePod, actions: PodActions, backoff: Backoff) -> SyncResult:
         """Executes a plan: kills, sandbox creation and container starts. A finished pod is stopped by its worker
         instead.
         """
-        progress = Progress(waiting=dict(actions.waiting))
+        progress = SyncResult(waiting=dict(actions.waiting))
         if not pod.spec.hostNetwork and (error_message := self._parts.state.network_complaint):
             self._parts.events.event(
                 pod_reference(pod), WARNING, "NetworkNotReady", f"network is not ready: {error_message}"
@@ -82,11 +82,13 @@ class Executor:
         if site is not None:
             await self._start_all(pod, seen, actions, site, backoff, progress)
         if actions.create_sandbox and pod.spec.hostUsers is False:
-            metrics.OWN_USERS.add()
-            metrics.OWN_USERS_ERRORS.add(by=progress.retry_at > 0 or progress.waiting != actions.waiting)
+            metrics.USERNS_PODS.add()
+            metrics.USERNS_PODS_ERRORS.add(by=progress.retry_at > 0 or progress.waiting != actions.waiting)
         return progress
 
-    async def _prepare(self, pod: Pod, seen: PodSeen, actions: PodActions, progress: Progress) -> Site | None:
+    async def _prepare(
+        self, pod: Pod, seen: RuntimePod, actions: PodActions, progress: SyncResult
+    ) -> SandboxContext | None:
         """Creates or reuses the sandbox. Returns None if containers must start later; failures are
         recorded as events.
         """
@@ -100,7 +102,7 @@ class Executor:
                 if not features.user_namespaces:
                     whose = f"RuntimeClass handler {handler!r}" if handler else "runtime"
                     raise ConfigError(f"can't set `spec.hostUsers: false`, {whose} does not support user namespaces")
-                users = own_users(self._parts.settings.root / "pods", pod.uid)
+                users = allocate_user_namespace(self._parts.settings.root / "pods", pod.uid)
                 config.linux.security_context.namespace_options.userns_options.CopyFrom(users)
             if actions.create_sandbox:
                 await self._parts.claims.prepare(pod)
@@ -112,18 +114,20 @@ class Executor:
             if policies and actions.create_sandbox:
                 return None  # the next round reports the address first: other nodes need it for their rules
             is_recursive = features.recursive_read_only_mounts
-            return Site(sandbox_id, config, ips, recursive_read_only=is_recursive, decided_at=decided_at(pod, seen))
+            return SandboxContext(
+                sandbox_id, config, ips, recursive_read_only=is_recursive, decided_at=decided_at(pod, seen)
+            )
         except ClaimError as failure:
             text = f"Failed to prepare dynamic resources: prepare dynamic resources: {failure}"
             self._parts.events.event(pod_reference(pod), WARNING, "FailedPrepareDynamicResources", text)
-        except (ConfigError, RuntimeFailure, StatusError, Unanswered) as failure:
+        except (ConfigError, CriError, StatusError, PolicyTimeoutError) as failure:
             metrics.STARTED_PODS_ERRORS.add()
             text = f"Failed to create pod sandbox: {failure}"
             self._parts.events.event(pod_reference(pod), WARNING, "FailedCreatePodSandBox", text)
         progress.retry_at = self._parts.clock.now() + SANDBOX_RETRY
         return None
 
-    async def _handler(self, pod: Pod, seen: PodSeen) -> str:
+    async def _handler(self, pod: Pod, seen: RuntimePod) -> str:
         """Returns the handler of the pod's RuntimeClass, "" for the default. Raises StatusError for an
         unknown class.
         """
@@ -134,7 +138,7 @@ class Executor:
         response = await self._parts.api.get(f"/apis/node.k8s.io/v1/runtimeclasses/{pod.spec.runtimeClassName}")
         return str(response.get("handler") or "")
 
-    async def _kill(self, pod: Pod, seen: PodSeen, actions: PodActions, progress: Progress) -> None:
+    async def _kill(self, pod: Pod, seen: RuntimePod, actions: PodActions, progress: SyncResult) -> None:
         by_id = {c.id: c for c in seen.containers}
         for kill in actions.kills:
             target = by_id[kill.container_id]
@@ -142,12 +146,18 @@ class Executor:
             try:
                 await self._parts.stopper.stop_container(pod, target, message=kill.message, cause=kill.cause, pod_ip=ip)
                 progress.changed |= target.state is State.RUNNING  # others may stay as they are
-            except RuntimeFailure as failure:
+            except CriError as failure:
                 log.warning("cannot stop %s of %s: %s", kill.name, pod.full_name, failure)
                 progress.retry_at = self._parts.clock.now() + SANDBOX_RETRY
 
     async def _start_all(
-        self, pod: Pod, seen: PodSeen, actions: PodActions, site: Site, backoff: Backoff, progress: Progress
+        self,
+        pod: Pod,
+        seen: RuntimePod,
+        actions: PodActions,
+        site: SandboxContext,
+        backoff: Backoff,
+        progress: SyncResult,
     ) -> None:
         resized = {kill.container_id for kill in actions.kills if kill.cause == RESIZE}
         since = restarted_at(pod, seen)

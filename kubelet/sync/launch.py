@@ -15,20 +15,20 @@ from component_base.isolated_io import isolated
 from component_base.rpc import Code
 from kubeclient.failures import failures
 from kubelet import metrics
+from kubelet.config_object_cache import FetchedSecret, fetch_secret
 from kubelet.containers.config import VOLUME_IMAGES, container_config, log_directory
+from kubelet.containers.config_inputs import ConfigError
 from kubelet.containers.dns import host_name_and_domain, host_network_hosts_file, hosts_file
 from kubelet.containers.env import make_environment, named_objects
-from kubelet.containers.facts import ConfigError
 from kubelet.containers.security import run_as_non_root, run_as_user
-from kubelet.cri.client import RuntimeFailure
+from kubelet.cri.client import CriError
 from kubelet.devices.plugins import DeviceError
 from kubelet.events import NORMAL, WARNING, pod_reference
 from kubelet.images.pull import LaunchError
-from kubelet.objects import FetchedSecret, fetch_secret
-from kubelet.observed import ContainerSeen, State
 from kubelet.pod import Container, Pod
-from kubelet.sync.parts import NodeParts
-from kubelet.sync.plan import Start
+from kubelet.runtime_state import RuntimeContainer, State
+from kubelet.sync.dependencies import KubeletDependencies
+from kubelet.sync.plan import ContainerToStart
 from kubelet.sync.stop import HookError
 from skiff_pb.cri import runtime_pb2 as cri
 
@@ -37,7 +37,7 @@ HOSTS = Path("/etc/hosts")
 
 
 @dataclass(frozen=True, slots=True)
-class Site:
+class SandboxContext:
     """The sandbox in which a container will run, and its properties."""
 
     sandbox_id: str
@@ -46,17 +46,17 @@ class Site:
     target_id: str = ""
     #: Whether the runtime can make mounts below a mount read-only, too.
     recursive_read_only: bool = False
-    #: See `ContainerSeen`.
+    #: See `RuntimeContainer`.
     decided_at: float = 0.0
 
 
-class Launcher:
-    def __init__(self, parts: NodeParts) -> None:
+class ContainerLauncher:
+    def __init__(self, parts: KubeletDependencies) -> None:
         self._parts = parts
         #: The pod's imagePullSecrets as last read, so that its containers restart while the apiserver is down.
         self._secrets: dict[str, FetchedSecret | None] = {}
 
-    async def launch(self, pod: Pod, container: Container, start: Start, site: Site) -> None:
+    async def launch(self, pod: Pod, container: Container, start: ContainerToStart, site: SandboxContext) -> None:
         """Creates and starts a container, and runs its postStart hook. Raises LaunchError."""
         container_id, reference = start.created, pod_reference(pod, container)
         if not container_id:
@@ -64,7 +64,7 @@ class Launcher:
             self._parts.events.event(reference, NORMAL, "Created", "Container created")
         try:
             await self._parts.runtime.start_container(container_id)
-        except RuntimeFailure as failure:
+        except CriError as failure:
             if start.created and failure.code is Code.FAILED_PRECONDITION:
                 return  # it was started after all; the next round sees what has become of it
             self._parts.events.event(reference, WARNING, "Failed", f"Error: {failure.message}")
@@ -72,7 +72,7 @@ class Launcher:
         self._parts.events.event(reference, NORMAL, "Started", "Container started")
         await self._post_start(pod, container, container_id, site)
 
-    async def _create(self, pod: Pod, container: Container, attempt: int, site: Site) -> str:
+    async def _create(self, pod: Pod, container: Container, attempt: int, site: SandboxContext) -> str:
         image = await self._image(pod, container, site)
         volume_images = await self._volume_images(pod, container, site)
         reference = pod_reference(pod, container)
@@ -83,7 +83,7 @@ class Launcher:
             raise LaunchError("CreateContainerConfigError", str(error), self._parts.clock.now() + 5) from error
         try:
             container_id = await self._parts.runtime.create_container(site.sandbox_id, config, site.sandbox)
-        except RuntimeFailure as failure:
+        except CriError as failure:
             self._parts.events.event(reference, WARNING, "Failed", f"Error: {failure.message}")
             raise LaunchError("CreateContainerError", failure.message, self._parts.clock.now() + 5) from failure
         # Collectors such as Fluent Bit look for logs there, and read in the name whose log it is.
@@ -94,7 +94,7 @@ class Launcher:
             link.symlink_to(f"{log_directory(f'../{logs.name}', pod)}/{config.log_path}")
         return container_id
 
-    async def _image(self, pod: Pod, container: Container, site: Site) -> cri.Image:
+    async def _image(self, pod: Pod, container: Container, site: SandboxContext) -> cri.Image:
         async def secrets() -> list[FetchedSecret]:
             names = [one.name for one in pod.spec.imagePullSecrets or () if one.name]
             found = self._secrets
@@ -117,7 +117,7 @@ class Launcher:
         except StatusError as error:
             raise LaunchError("ErrImagePull", error.message, self._parts.clock.now() + 5) from error
 
-    async def _volume_images(self, pod: Pod, container: Container, site: Site) -> dict[str, str]:
+    async def _volume_images(self, pod: Pod, container: Container, site: SandboxContext) -> dict[str, str]:
         """The ids of the images that the container mounts as volumes, by volume; each is pulled by its own policy."""
         mounted = {mount.name for mount in container.volumeMounts or ()}
         found = {}
@@ -135,7 +135,13 @@ class Launcher:
         return found
 
     async def _configuration(
-        self, pod: Pod, container: Container, attempt: int, image: cri.Image, volume_images: dict[str, str], site: Site
+        self,
+        pod: Pod,
+        container: Container,
+        attempt: int,
+        image: cri.Image,
+        volume_images: dict[str, str],
+        site: SandboxContext,
     ) -> cri.ContainerConfig:
         node = self._parts.facts()
         await self._parts.volumes.verify(pod, container)
@@ -183,7 +189,12 @@ class Launcher:
         return config
 
     def _mounts(
-        self, pod: Pod, container: Container, environment: Mapping[str, str], volume_images: dict[str, str], site: Site
+        self,
+        pod: Pod,
+        container: Container,
+        environment: Mapping[str, str],
+        volume_images: dict[str, str],
+        site: SandboxContext,
     ) -> tuple[list[cri.Mount], str]:
         """Returns the container's volume and standard mounts, and the host path of its termination message. Blocks."""
         mounts = self._parts.volumes.mounts(pod, container, environment, volume_images, site.recursive_read_only)
@@ -221,7 +232,7 @@ class Launcher:
         path.chmod(0o644)
         return path
 
-    async def _post_start(self, pod: Pod, container: Container, container_id: str, site: Site) -> None:
+    async def _post_start(self, pod: Pod, container: Container, container_id: str, site: SandboxContext) -> None:
         handler = container.lifecycle.postStart if container.lifecycle is not None else None
         if handler is None:
             return
@@ -232,10 +243,10 @@ class Launcher:
             log.warning("postStart of %s in %s: %s", container.name, pod.full_name, error)
             reference = pod_reference(pod, container)
             self._parts.events.event(reference, WARNING, "FailedPostStartHook", "PostStartHook failed")
-            running = ContainerSeen(container_id, container.name, State.RUNNING)
+            running = RuntimeContainer(container_id, container.name, State.RUNNING)
             try:
                 await self._parts.stopper.stop_container(pod, running, message="FailedPostStartHook", pod_ip=pod_ip)
-            except RuntimeFailure as failure:
+            except CriError as failure:
                 log.warning("cannot stop %s of %s after its postStart hook: %s", container.name, pod.full_name, failure)
             raise LaunchError("PostStartHookError", str(error), 0.0) from error
 

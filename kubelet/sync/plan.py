@@ -10,13 +10,13 @@ from dataclasses import dataclass, field
 from component_base.durations import format_duration
 from kubelet.backoff import Backoff
 from kubelet.containers.config import container_hash
-from kubelet.containers.resources import resources_text, wants_restart
-from kubelet.observed import ContainerSeen, PodSeen, Probed, SandboxSeen, State, Waiting
+from kubelet.containers.resources import resize_requires_restart, resources_text
 from kubelet.pod import Container, Pod
+from kubelet.runtime_state import ProbeResults, RuntimeContainer, RuntimePod, RuntimeSandbox, State, Waiting
 
 #: A container's rule may restart its whole pod (KEP-5307, KEP-5532). That need not be stored: the restart began at the
 #: end of this container, and attempts from before that time no longer count.
-ALL = "RestartAllContainers"
+RESTART_ALL = "RestartAllContainers"
 #: The reason in the status of a container that was ended because another one restarts the pod.
 RESTARTING = "RestartingAllContainers"
 
@@ -32,21 +32,21 @@ def rule_for(container: Container, exit_code: int) -> str:
 
 def should_restart(pod: Pod, container: Container, exit_code: int) -> bool:
     """Returns whether an exited container restarts: by its restartPolicyRules, its restartPolicy, then the pod's."""
-    if rule_for(container, exit_code) in ("Restart", ALL):
+    if rule_for(container, exit_code) in ("Restart", RESTART_ALL):
         return True
     policy = container.restartPolicy or pod.spec.restartPolicy
     return policy == "Always" or (policy == "OnFailure" and exit_code != 0)
 
 
 def can_restart_all(pod: Pod) -> bool:
-    return any(rule.action == ALL for container in pod.members for rule in container.restartPolicyRules or ())
+    return any(rule.action == RESTART_ALL for container in pod.members for rule in container.restartPolicyRules or ())
 
 
-def restarts_all(container: Container, attempt: ContainerSeen) -> bool:
-    return attempt.state == State.EXITED and rule_for(container, attempt.exit_code) == ALL
+def restarts_all(container: Container, attempt: RuntimeContainer) -> bool:
+    return attempt.state == State.EXITED and rule_for(container, attempt.exit_code) == RESTART_ALL
 
 
-def restarted_at(pod: Pod, seen: PodSeen) -> float:
+def restarted_at(pod: Pod, seen: RuntimePod) -> float:
     """Returns the time of the last container exit that triggered RestartAllContainers; 0.0 if there was none."""
     if not can_restart_all(pod):
         return 0.0
@@ -54,12 +54,12 @@ def restarted_at(pod: Pod, seen: PodSeen) -> float:
     return max((one.finished_at for container, one in attempts if restarts_all(container, one)), default=0.0)
 
 
-def is_outdated(attempt: ContainerSeen, since: float) -> bool:
+def is_outdated(attempt: RuntimeContainer, since: float) -> bool:
     """Returns whether the attempt is older than the restart at `since`, as `restarted_at` returns it."""
     return (attempt.decided_at or attempt.created_at or attempt.started_at) < since
 
 
-def decided_at(pod: Pod, seen: PodSeen) -> float:
+def decided_at(pod: Pod, seen: RuntimePod) -> float:
     """Returns the decision time to record on containers that start now; 0.0 without a RestartAllContainers rule.
 
     It makes them count as older than a pod restart that has not been observed yet.
@@ -67,14 +67,14 @@ def decided_at(pod: Pod, seen: PodSeen) -> float:
     return max(seen.asked_at, restarted_at(pod, seen)) if can_restart_all(pod) else 0.0
 
 
-def is_victim(container: Container, attempt: ContainerSeen, since: float) -> bool:
+def killed_by_pod_restart(container: Container, attempt: RuntimeContainer, since: float) -> bool:
     """Returns whether the container was ended by the pod's restart, and not by a fault of its own."""
     ended_by_it = attempt.finished_at >= since and not restarts_all(container, attempt)
     return is_outdated(attempt, since) and ended_by_it
 
 
 @dataclass(frozen=True, slots=True)
-class Start:
+class ContainerToStart:
     """A container to start.
 
     `kind` is init, sidecar, container or ephemeral. `created` is the ID of an existing instance that has not been seen
@@ -94,7 +94,7 @@ RESIZE = "resize"
 
 
 @dataclass(frozen=True, slots=True)
-class Kill:
+class ContainerToKill:
     """A container to kill.
 
     `cause` is RESTART, RESIZE, or the failed probe ("liveness", "startup"), whose own grace period applies.
@@ -115,8 +115,8 @@ class PodActions:
     create_sandbox: bool = False
     sandbox_attempt: int = 0
     sandbox_id: str = ""
-    kills: tuple[Kill, ...] = ()
-    starts: tuple[Start, ...] = ()
+    kills: tuple[ContainerToKill, ...] = ()
+    starts: tuple[ContainerToStart, ...] = ()
     #: Containers that wait for a delay; plan again at the earliest `until`.
     waiting: dict[str, Waiting] = field(default_factory=dict)
 
@@ -137,14 +137,14 @@ def backoff_key(container: Container) -> str:
 
 
 def compute_pod_actions(
-    pod: Pod, seen: PodSeen, *, now: float, backoff: Backoff, probed: Probed | None = None
+    pod: Pod, seen: RuntimePod, *, now: float, backoff: Backoff, probed: ProbeResults | None = None
 ) -> PodActions:
     """Returns the actions that move a pod towards its spec. Upstream: computePodActions."""
-    probed = probed or Probed()
+    probed = probed or ProbeResults()
     sandbox = seen.sandbox
     if sandbox is None or not _is_usable(pod, sandbox) or sum(one.ready for one in seen.sandboxes) > 1:
         return _plan_new_sandbox(pod, seen, _next_attempt(sandbox))
-    draft = _Draft(pod, seen, sandbox, now, backoff, probed, restarted_at(pod, seen))
+    draft = _PlanBuilder(pod, seen, sandbox, now, backoff, probed, restarted_at(pod, seen))
     draft.end_outdated()
     draft.plan_ephemeral()
     is_over = draft.finished if draft.plan_init() else not draft.plan_containers()
@@ -159,54 +159,58 @@ def compute_pod_actions(
     )
 
 
-def _is_usable(pod: Pod, sandbox: SandboxSeen) -> bool:
+def _is_usable(pod: Pod, sandbox: RuntimeSandbox) -> bool:
     return sandbox.ready and sandbox.host_network == pod.spec.hostNetwork and bool(sandbox.host_network or sandbox.ips)
 
 
-def _plan_new_sandbox(pod: Pod, seen: PodSeen, attempt: int) -> PodActions:
+def _plan_new_sandbox(pod: Pod, seen: RuntimePod, attempt: int) -> PodActions:
     kill = bool(seen.sandboxes)
     pairs = [(container, seen.latest(container.name)) for container in pod.spec.containers]
-    starts = [Start(one.name, _next_attempt(last), "container") for one, last in pairs if not _is_over(pod, one, last)]
+    starts = [
+        ContainerToStart(one.name, _next_attempt(last), "container")
+        for one, last in pairs
+        if not _is_over(pod, one, last)
+    ]
     # All containers are done, or some have begun with policy Never: the pod needs no new sandbox.
     if not starts or (seen.containers and pod.spec.restartPolicy == "Never"):
         return PodActions(kill_pod=True)
     if pod.spec.initContainers:
         first = pod.spec.initContainers[0]
         kind = "sidecar" if first.is_sidecar else "init"
-        starts = [Start(first.name, _next_attempt(seen.latest(first.name)), kind)]
+        starts = [ContainerToStart(first.name, _next_attempt(seen.latest(first.name)), kind)]
     return PodActions(kill_pod=kill, create_sandbox=True, sandbox_attempt=attempt, starts=tuple(starts))
 
 
-def _is_over(pod: Pod, container: Container, last: ContainerSeen | None) -> bool:
+def _is_over(pod: Pod, container: Container, last: RuntimeContainer | None) -> bool:
     if last is None or last.state == State.CREATED:
         return False
     return not should_restart(pod, container, last.exit_code if last.state == State.EXITED else 137)
 
 
-def _next_attempt(last: ContainerSeen | SandboxSeen | None) -> int:
+def _next_attempt(last: RuntimeContainer | RuntimeSandbox | None) -> int:
     return 0 if last is None else last.attempt + 1
 
 
-def _is_changed(container: Container, last: ContainerSeen) -> bool:
+def _is_changed(container: Container, last: RuntimeContainer) -> bool:
     return last.spec_hash not in ("", container_hash(container))
 
 
 @dataclass(slots=True)
-class _Draft:
+class _PlanBuilder:
     pod: Pod
-    seen: PodSeen
-    sandbox: SandboxSeen
+    seen: RuntimePod
+    sandbox: RuntimeSandbox
     now: float
     backoff: Backoff
-    probed: Probed
+    probed: ProbeResults
     #: When a container ended that restarts the whole pod. Attempts from before do not count.
     since: float = 0.0
-    kills: list[Kill] = field(default_factory=list)
-    starts: list[Start] = field(default_factory=list)
+    kills: list[ContainerToKill] = field(default_factory=list)
+    starts: list[ContainerToStart] = field(default_factory=list)
     waiting: dict[str, Waiting] = field(default_factory=dict)
     finished: bool = False
 
-    def _here(self, name: str) -> ContainerSeen | None:
+    def _here(self, name: str) -> RuntimeContainer | None:
         """The container's latest attempt if it belongs to the present sandbox, and to the time since all restarted."""
         last = self.seen.latest(name)
         if last is None or last.sandbox_id not in ("", self.sandbox.id) or is_outdated(last, self.since):
@@ -217,7 +221,7 @@ class _Draft:
         for container in self.pod.members:
             last = self.seen.latest(container.name)
             if last is not None and last.state in (State.RUNNING, State.UNKNOWN) and is_outdated(last, self.since):
-                self.kills.append(Kill(last.id, container.name, "killing", RESTART))
+                self.kills.append(ContainerToKill(last.id, container.name, "killing", RESTART))
 
     def plan_ephemeral(self) -> None:
         for container in self.pod.spec.ephemeralContainers or ():
@@ -253,7 +257,7 @@ class _Draft:
             return True
         return False
 
-    def _sidecar_up(self, container: Container, last: ContainerSeen | None) -> bool:
+    def _sidecar_up(self, container: Container, last: RuntimeContainer | None) -> bool:
         """Restarts a sidecar if needed. True if it has started, including its startup probe."""
         if last is None or last.state == State.CREATED:
             self._start(container, "sidecar", last or self.seen.latest(container.name))
@@ -262,7 +266,9 @@ class _Draft:
             if _is_changed(container, last):
                 message, cause = f"Init container {container.name} definition changed", ""
             if message:
-                self.kills.append(Kill(last.id, container.name, message.replace("Container", "Init container"), cause))
+                self.kills.append(
+                    ContainerToKill(last.id, container.name, message.replace("Container", "Init container"), cause)
+                )
                 self._start_after_backoff(container, "sidecar", last)
             elif not self._resized(container, "sidecar", last):
                 return container.startupProbe is None or last.id in self.probed.started
@@ -285,7 +291,7 @@ class _Draft:
                 self._start_again(container, "container", last)
         return keep + len(self.starts) + len(self.waiting)
 
-    def _plan_running(self, container: Container, last: ContainerSeen) -> int:
+    def _plan_running(self, container: Container, last: RuntimeContainer) -> int:
         message, cause = self._probe_verdict(container, last)
         changed = _is_changed(container, last)
         if changed:
@@ -295,48 +301,52 @@ class _Draft:
         if changed or should_restart(self.pod, container, 137):
             message += ", will be restarted"
             self._start_after_backoff(container, "container", last)
-        self.kills.append(Kill(last.id, container.name, message, cause))
+        self.kills.append(ContainerToKill(last.id, container.name, message, cause))
         return 0
 
-    def _resized(self, container: Container, kind: str, last: ContainerSeen) -> bool:
+    def _resized(self, container: Container, kind: str, last: RuntimeContainer) -> bool:
         """Restarts a container whose new resources need it."""
-        if not wants_restart(self.pod, container, last):
+        if not resize_requires_restart(self.pod, container, last):
             return False
-        self.kills.append(Kill(last.id, container.name, f"Container {container.name} resize requires restart", RESIZE))
+        self.kills.append(
+            ContainerToKill(last.id, container.name, f"Container {container.name} resize requires restart", RESIZE)
+        )
         self._start_now(container, kind, last)
         return True
 
-    def _probe_verdict(self, container: Container, last: ContainerSeen) -> tuple[str, str]:
+    def _probe_verdict(self, container: Container, last: RuntimeContainer) -> tuple[str, str]:
         if last.id in self.probed.liveness_failed:
             return f"Container {container.name} failed liveness probe", "liveness"
         if last.id in self.probed.startup_failed:
             return f"Container {container.name} failed startup probe", "startup"
         return "", ""
 
-    def _start_again(self, container: Container, kind: str, last: ContainerSeen) -> None:
+    def _start_again(self, container: Container, kind: str, last: RuntimeContainer) -> None:
         if last.state == State.UNKNOWN:
             message = f"Container is in unknown state, try killing it before restart: {container.name}"
-            self.kills.append(Kill(last.id, container.name, message))
+            self.kills.append(ContainerToKill(last.id, container.name, message))
         start = self._start_after_backoff if last.state == State.EXITED else self._start
         start(container, kind, last)
 
-    def _start(self, container: Container, kind: str, last: ContainerSeen | None) -> None:
+    def _start(self, container: Container, kind: str, last: RuntimeContainer | None) -> None:
         if last is not None and is_outdated(last, self.since) and restarts_all(container, last):
             # A container that always fails would restart the whole pod again and again.
             self._start_after_backoff(container, kind, last)
         else:
             self._start_now(container, kind, last)
 
-    def _start_now(self, container: Container, kind: str, last: ContainerSeen | None) -> None:
+    def _start_now(self, container: Container, kind: str, last: RuntimeContainer | None) -> None:
         if last is not None and last.state is State.CREATED and self._here(container.name) is last:
             # Its start may be under way, though the response was lost: with a second container, it would run twice.
             if not _is_changed(container, last):
-                self.starts.append(Start(container.name, last.attempt, kind, last.id))
+                self.starts.append(ContainerToStart(container.name, last.attempt, kind, last.id))
                 return
-            self.kills.append(Kill(last.id, container.name, f"Container {container.name} definition changed"))
-        self.starts.append(Start(container.name, _next_attempt(last), kind))
+            self.kills.append(
+                ContainerToKill(last.id, container.name, f"Container {container.name} definition changed")
+            )
+        self.starts.append(ContainerToStart(container.name, _next_attempt(last), kind))
 
-    def _start_after_backoff(self, container: Container, kind: str, last: ContainerSeen) -> None:
+    def _start_after_backoff(self, container: Container, kind: str, last: RuntimeContainer) -> None:
         exited = self.seen.exited(container.name)
         if exited is None:  # it is only now stopped for the first time
             self._start_now(container, kind, last)

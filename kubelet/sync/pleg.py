@@ -10,16 +10,16 @@ from component_base.rpc import Code
 from component_base.tasks import spawn
 from kubelet import metrics
 from kubelet.containers.config import POD_UID
-from kubelet.cri.client import CriClient, RuntimeFailure
+from kubelet.cri.client import CriClient, CriError
 
 log = logging.getLogger(__name__)
 
 RELIST = 1.0
-RELIST_BESIDE_EVENTS = 300.0
+EVENTED_RELIST = 300.0
 HEALTHY_WITHIN = 180.0
 
 #: uid -> (id, state) of its sandboxes and containers.
-Picture = Mapping[str, set[tuple[str, int]]]
+RuntimeSnapshot = Mapping[str, set[tuple[str, int]]]
 
 
 class Pleg:
@@ -27,7 +27,7 @@ class Pleg:
 
     def __init__(self, runtime: CriClient, clock: Clock, changed: Callable[[str], None]) -> None:
         self._runtime, self._clock, self._changed = runtime, clock, changed
-        self._last: Picture = {}
+        self._last: RuntimeSnapshot = {}
         #: When the runtime last responded, or last had an open stream.
         self._active_at = clock.monotonic()
         self._streaming = False
@@ -59,7 +59,7 @@ class Pleg:
             found: dict[str, set[tuple[str, int]]] = {}
             for one in (await self._runtime.list_sandboxes()) + (await self._runtime.list_containers()):
                 found.setdefault(one.labels.get(POD_UID, ""), set()).add((one.id, one.state))
-        except RuntimeFailure as failure:
+        except CriError as failure:
             if not self._failing:
                 log.warning("cannot list the runtime's containers: %s", failure)
             self._failing = True
@@ -84,14 +84,14 @@ class Pleg:
         self._streaming = True
         again = spawn(self._look_again(), "pleg: what came before the stream")
         try:
-            async with asyncio.timeout(RELIST_BESIDE_EVENTS), contextlib.aclosing(self._runtime.events()) as events:
+            async with asyncio.timeout(EVENTED_RELIST), contextlib.aclosing(self._runtime.events()) as events:
                 async for event in events:
                     uid = event.pod_sandbox_status.metadata.uid
                     if uid:
                         self._changed(uid)
         except TimeoutError:
             return True
-        except RuntimeFailure as failure:
+        except CriError as failure:
             if failure.code is Code.UNIMPLEMENTED:
                 return False
             if not self._failing:

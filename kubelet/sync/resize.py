@@ -4,13 +4,13 @@ import logging
 
 from component_base.rpc import Code
 from kubelet.containers.cgroups import pod_cgroup_path
-from kubelet.containers.resources import container_resources, pod_cgroup, resources_text, wants_restart
-from kubelet.cri.client import RuntimeFailure
+from kubelet.containers.resources import container_resources, pod_cgroup, resize_requires_restart, resources_text
+from kubelet.cri.client import CriError
 from kubelet.events import WARNING, pod_reference
-from kubelet.observed import PodSeen, State
 from kubelet.pod import Pod, Resources
+from kubelet.runtime_state import RuntimePod, State
 from kubelet.sync.allocation import summary
-from kubelet.sync.parts import NodeParts
+from kubelet.sync.dependencies import KubeletDependencies
 
 log = logging.getLogger(__name__)
 
@@ -18,7 +18,7 @@ log = logging.getLogger(__name__)
 class Resizer:
     """Applies in-place resizes to the containers of one pod."""
 
-    def __init__(self, parts: NodeParts) -> None:
+    def __init__(self, parts: KubeletDependencies) -> None:
         self._parts = parts
         #: Container id -> the resources that were applied last, if they are not those it started with.
         self.given: dict[str, str] = {}
@@ -33,7 +33,7 @@ class Resizer:
         """Returns whether the pod's own resources have not been applied yet, as far as this kubelet knows."""
         return self._whole != pod.spec.resources
 
-    async def resize(self, pod: Pod, seen: PodSeen) -> bool:
+    async def resize(self, pod: Pod, seen: RuntimePod) -> bool:
         """Updates the resources of running containers. Returns whether any changed. The caller retries
         after a failure.
         """
@@ -43,14 +43,14 @@ class Resizer:
             try:
                 # Its containers can use too much together while each of them stays below its limit.
                 self._check_usage("pod", group, pod_cgroup(pod).memory)
-            except RuntimeFailure as failure:
+            except CriError as failure:
                 self._fail(pod, failure, before)
                 return False
         for container in pod.members:
             last = seen.latest(container.name)
             if last is None or last.state is not State.RUNNING:
                 continue
-            if wants_restart(pod, container, last):  # the plan restarts it
+            if resize_requires_restart(pod, container, last):  # the plan restarts it
                 continue
             wanted = resources_text(container)
             is_same = self.given.get(last.id, last.resources or wanted) == wanted
@@ -63,7 +63,7 @@ class Resizer:
                 what = f'container "{container.name}"'
                 self._check_usage(what, f"{group}/{last.id}", limits.memory_limit_in_bytes)
                 await self._parts.runtime.update_resources(last.id, limits)
-            except RuntimeFailure as failure:
+            except CriError as failure:
                 # nobody has requested a resize: another pod got CPUs for itself
                 if is_same and not pod_changed:
                     log.warning("%s of %s keeps its CPUs for now: %s", container.name, pod.full_name, failure)
@@ -78,15 +78,15 @@ class Resizer:
         self._whole = pod.spec.resources
         return written
 
-    def _fail(self, pod: Pod, failure: RuntimeFailure, before: str) -> None:
+    def _fail(self, pod: Pod, failure: CriError, before: str) -> None:
         self.error = failure.message
         if self.error != before:
             text = f"Pod resize error: {summary(pod, failure.message)}"
             self._parts.events.event(pod_reference(pod), WARNING, "ResizeError", text)
 
     def _check_usage(self, what: str, group: str, limit: int | None) -> None:
-        """Raises `RuntimeFailure` if the kernel would kill processes for the memory that they have already."""
+        """Raises `CriError` if the kernel would kill processes for the memory that they have already."""
         used = self._parts.cgroups.memory_bytes(group)
         if limit and used > limit:
             text = f"cannot decrease memory limits: attempting to set {what} memory limit ({limit})"
-            raise RuntimeFailure(Code.FAILED_PRECONDITION, f"{text} below current usage ({used})")
+            raise CriError(Code.FAILED_PRECONDITION, f"{text} below current usage ({used})")

@@ -10,12 +10,12 @@ from collections.abc import Sequence
 from operator import itemgetter
 
 from apimachinery import Obj, timestamps
-from kubelet.containers.facts import ConfigError, is_recursive_read_only
+from kubelet.containers.config_inputs import ConfigError, is_recursive_read_only
 from kubelet.containers.resources import parsed_resources, pod_total, resources_text
-from kubelet.observed import ContainerSeen, State
 from kubelet.pod import Container, Mount, Pod
+from kubelet.runtime_state import RuntimeContainer, State
 from kubelet.sync.conditions import StatusInputs, incomplete, pod_conditions
-from kubelet.sync.plan import RESTARTING, is_outdated, is_victim, restarted_at, should_restart
+from kubelet.sync.plan import RESTARTING, is_outdated, killed_by_pod_restart, restarted_at, should_restart
 
 LOST = {
     "exitCode": 137,
@@ -46,7 +46,7 @@ def generate_status(given: StatusInputs) -> Obj:
         phase = pod.status["phase"]
     else:
         phase = "Failed" if verdict else _phase(given, inits, statuses)
-    pod_resources = _whole_resources(pod)
+    pod_resources = _pod_level_resources(pod)
     is_resizing = _is_resizing(given, pod_resources)
     if is_resizing and "resources" in pod.status:
         pod_resources["resources"] = pod.status["resources"]
@@ -73,7 +73,7 @@ def generate_status(given: StatusInputs) -> Obj:
     return status
 
 
-def _whole_resources(pod: Pod) -> Obj:
+def _pod_level_resources(pod: Pod) -> Obj:
     """What the pod as a whole has after all resizes (KEP-5419)."""
     limits, requests = (
         {resource: str(amount) for resource, amount in total.items()}
@@ -149,7 +149,7 @@ def _container_status(given: StatusInputs, container: Container, kind: str) -> O
     return status
 
 
-def _add_readiness(given: StatusInputs, container: Container, kind: str, last: ContainerSeen, status: Obj) -> None:
+def _add_readiness(given: StatusInputs, container: Container, kind: str, last: RuntimeContainer, status: Obj) -> None:
     running = last.state == State.RUNNING
     if kind == "init" and not container.is_sidecar:
         status["started"] = running
@@ -161,7 +161,7 @@ def _add_readiness(given: StatusInputs, container: Container, kind: str, last: C
         status["ready"] = started and (container.readinessProbe is None or last.id in given.probed.ready)
 
 
-def _resources(given: StatusInputs, container: Container, last: ContainerSeen) -> str:
+def _resources(given: StatusInputs, container: Container, last: RuntimeContainer) -> str:
     """The resources that the container has now. During a resize the spec already has others."""
     if last.state != State.RUNNING:
         return resources_text(container)
@@ -208,7 +208,7 @@ def _end_unstarted(given: StatusInputs, inits: Sequence[Obj], statuses: Sequence
             status["state"] = {"terminated": LOST}
 
 
-def _state(given: StatusInputs, seen: ContainerSeen) -> Obj:
+def _state(given: StatusInputs, seen: RuntimeContainer) -> Obj:
     if seen.state == State.RUNNING:
         return {"running": {"startedAt": timestamps.format(seen.started_at)}}
     if seen.state == State.EXITED:
@@ -218,10 +218,10 @@ def _state(given: StatusInputs, seen: ContainerSeen) -> Obj:
     return {"waiting": {"reason": "ContainerCreating"}}
 
 
-def _terminated(given: StatusInputs, seen: ContainerSeen) -> Obj:
+def _terminated(given: StatusInputs, seen: RuntimeContainer) -> Obj:
     reason = seen.reason or ("Completed" if seen.exit_code == 0 else "Error")
     container = given.pod.container(seen.name)
-    if container is not None and is_victim(container, seen, restarted_at(given.pod, given.seen)):
+    if container is not None and killed_by_pod_restart(container, seen, restarted_at(given.pod, given.seen)):
         reason = RESTARTING
     out: Obj = {
         "exitCode": seen.exit_code,
@@ -235,7 +235,7 @@ def _terminated(given: StatusInputs, seen: ContainerSeen) -> Obj:
     return out
 
 
-def _last_state(given: StatusInputs, earlier: Sequence[ContainerSeen], old: Obj, last: ContainerSeen) -> Obj:
+def _last_state(given: StatusInputs, earlier: Sequence[RuntimeContainer], old: Obj, last: RuntimeContainer) -> Obj:
     if (ended := next((seen for seen in earlier if seen.state == State.EXITED), None)) is not None:
         return {"terminated": _terminated(given, ended)}
     state = old.get("state") or {}

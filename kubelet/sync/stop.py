@@ -11,11 +11,11 @@ from apimachinery import RELEASE
 from component_base.clock import Clock
 from component_base.hosts import authority
 from component_base.tasks import first_of, wait_at_most
-from kubelet.cri.client import CriClient, RuntimeFailure
+from kubelet.cri.client import CriClient, CriError
 from kubelet.events import NORMAL, WARNING, Events, pod_reference
-from kubelet.observed import ContainerSeen, PodSeen, State
 from kubelet.pod import Container, HTTPGetAction, LifecycleHandler, Pod
-from kubelet.prober.check import NoAnswer, NotTLS, resolve_port, send_get
+from kubelet.prober.probes import HttpProbeError, NotTlsError, resolve_port, send_get
+from kubelet.runtime_state import RuntimeContainer, RuntimePod, State
 from kubelet.sync.plan import RESTART
 
 log = logging.getLogger(__name__)
@@ -45,7 +45,7 @@ def grace_period(pod: Pod, container: Container | None, cause: str = "", overrid
     return pod.spec.terminationGracePeriodSeconds
 
 
-class Stopper:
+class PodStopper:
     """Stops containers and pods gracefully, and runs lifecycle hooks."""
 
     def __init__(self, runtime: CriClient, events: Events, clock: Clock) -> None:
@@ -54,7 +54,7 @@ class Stopper:
     async def stop_container(
         self,
         pod: Pod,
-        seen: ContainerSeen,
+        seen: RuntimeContainer,
         *,
         message: str = "",
         cause: str = "",
@@ -62,7 +62,7 @@ class Stopper:
         pod_ip: str = "",
         after: Sequence[asyncio.Event] = (),
     ) -> None:
-        """Runs the preStop hook and stops a container. Raises `RuntimeFailure`.
+        """Runs the preStop hook and stops a container. Raises `CriError`.
 
         SIGTERM is delayed until all `after` events are set or the grace period expires.
         """
@@ -88,7 +88,7 @@ class Stopper:
         left = max(MINIMUM_GRACE, grace - round(self._clock.monotonic() - began))
         await self._runtime.stop_container(seen.id, left)
 
-    async def stop_pod(self, pod: Pod, seen: PodSeen, override: int | None = None) -> None:
+    async def stop_pod(self, pod: Pod, seen: RuntimePod, override: int | None = None) -> None:
         """Stops all containers, then all sandboxes. Sidecars stop last, in the reverse order of their start."""
         pod_ip = seen.sandbox.ips[0] if seen.sandbox is not None and seen.sandbox.ips else ""
         sidecars = [c.name for c in reversed(pod.spec.initContainers or ()) if c.is_sidecar]
@@ -96,10 +96,10 @@ class Stopper:
         batches += [[c for c in seen.running if c.name == name] for name in sidecars]
         earlier: list[asyncio.Event] = []
 
-        async def stop(target: ContainerSeen, after: Sequence[asyncio.Event], ended: asyncio.Event) -> None:
+        async def stop(target: RuntimeContainer, after: Sequence[asyncio.Event], ended: asyncio.Event) -> None:
             try:
                 await self.stop_container(pod, target, override=override, pod_ip=pod_ip, after=after)
-            except RuntimeFailure as failure:
+            except CriError as failure:
                 log.warning("cannot stop %s of %s: %s", target.name, pod.full_name, failure)
                 text = f'error killing pod: failed to "KillContainer" for "{target.name}" with KillContainerError'
                 self._events.event(pod_reference(pod), WARNING, "FailedKillPod", f'{text}: "{failure}"')
@@ -126,7 +126,7 @@ class Stopper:
             failed = f"Exec lifecycle hook ([{words}]) {whose}"
             try:
                 result = await self._runtime.exec_sync(container_id, command, 0)
-            except (TimeoutError, RuntimeFailure) as failure:
+            except (TimeoutError, CriError) as failure:
                 raise HookError(f'{failed}: {failure}, message: ""') from failure
             if result.exit_code != 0:
                 output, errors = (said.decode(errors="replace") for said in (result.stdout, result.stderr))
@@ -135,7 +135,7 @@ class Stopper:
         elif handler.httpGet is not None:
             try:
                 await self._call(pod, container, handler.httpGet, pod_ip)
-            except (NoAnswer, ValueError) as error:
+            except (HttpProbeError, ValueError) as error:
                 raise HookError(f"HTTP lifecycle hook ({handler.httpGet.path}) {whose}: {error}") from error
         elif handler.sleep is not None:
             await self._clock.sleep(float(handler.sleep.seconds))
@@ -144,10 +144,12 @@ class Stopper:
             raise HookError("invalid handler: it names no action this node knows")
 
     async def _call(self, pod: Pod, container: Container, action: HTTPGetAction, pod_ip: str) -> None:
-        """Sends an HTTP hook; any status code counts as success. Raises `NoAnswer`, or ValueError for the port."""
+        """Sends an HTTP hook; any status code counts as success. Raises `HttpProbeError`, or ValueError
+        for the port.
+        """
         try:
             await send_get(action, container, pod_ip, agent=USER_AGENT)
-        except NotTLS:
+        except NotTlsError:
             # In the past, hooks with the scheme HTTPS were sent as plain HTTP, and pods rely on it.
             headers = [h for h in action.httpHeaders or () if h.name.lower() != "authorization"]
             await send_get(

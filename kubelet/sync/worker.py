@@ -4,7 +4,7 @@ The stages only go forward: sync (keep it running), terminating (stop it), termi
 deletion), done. Only a deletion, or a shorter grace period, interrupts a round.
 
 This module only determines the order of steps. Pure functions make the decisions: `plan.py` (what to start and stop),
-`status.py` (what to report), `change.py` (what a new version means) and `admit.py` (when the node ends a pod).
+`status.py` (what to report), `pod_diff.py` (what a new version means) and `admit.py` (when the node ends a pod).
 """
 
 import asyncio
@@ -18,42 +18,42 @@ import msgspec
 from apimachinery import Obj
 from apimachinery.errors import tolerate
 from component_base.clock import Clock
-from component_base.shared_trees import remove_tree
+from component_base.error_isolation import ErrorIsolator
+from component_base.safe_paths import remove_tree
 from component_base.tasks import spawn, wait_at_most
-from component_base.troubles import Troubles
 from kubeclient.failures import SuppressFailures, failures
 from kubelet import metrics
 from kubelet.api import node_path, pod_path
 from kubelet.backoff import Backoff
 from kubelet.containers.config import log_directory
 from kubelet.containers.resources import qos_class
-from kubelet.cri.client import RuntimeFailure
-from kubelet.cri.observe import observe_pod, with_lost
-from kubelet.devices.claims import ClaimError
-from kubelet.devices.health import FRESH
+from kubelet.cri.client import CriError
+from kubelet.cri.runtime_status import observe_pod, with_lost_containers
+from kubelet.devices.dra_manager import ClaimError
+from kubelet.devices.health import HEALTH_TIMEOUT
 from kubelet.devices.plugins import DeviceError
 from kubelet.events import NORMAL, WARNING, pod_reference
-from kubelet.observed import PodSeen, Waiting
 from kubelet.pod import Pod
-from kubelet.sync.admit import EVICTED, PAST_DEADLINE, PodFailure, deadline, refused_status
-from kubelet.sync.allocation import Allocation, summary
-from kubelet.sync.change import compare
-from kubelet.sync.clean import prune, remove_all
+from kubelet.runtime_state import RuntimePod, Waiting
+from kubelet.sync.admit import EVICTED, PAST_DEADLINE, PodFailure, deadline, rejected_status
+from kubelet.sync.allocation import PodAllocation, summary
 from kubelet.sync.conditions import StatusInputs
-from kubelet.sync.executor import Executor
-from kubelet.sync.groundwork import VOLUME_RETRY, Groundwork
-from kubelet.sync.parts import NodeParts
+from kubelet.sync.container_gc import prune, remove_all
+from kubelet.sync.dependencies import KubeletDependencies
+from kubelet.sync.executor import PodActionExecutor
 from kubelet.sync.plan import compute_pod_actions
-from kubelet.sync.publish import StatusPublisher
+from kubelet.sync.pod_diff import compare
+from kubelet.sync.pod_setup import VOLUME_RETRY, PodSetup
 from kubelet.sync.resize import Resizer
 from kubelet.sync.status import generate_status, known_status
+from kubelet.sync.status_publisher import StatusPublisher
 from kubelet.sync.stop import grace_period
 from kubelet.volumes.payload import VolumeError
 
 log = logging.getLogger(__name__)
-_troubles = Troubles("pods")
+_troubles = ErrorIsolator("pods")
 #: Errors that have an event of their own, or pass, as those of the apiserver do.
-EXPECTED = (RuntimeFailure, VolumeError, ClaimError)
+EXPECTED = (CriError, VolumeError, ClaimError)
 RESYNC = 300.0
 RETRY = 2.0
 MAX_RETRY = 30.0
@@ -61,7 +61,7 @@ MAX_RETRY = 30.0
 PULL_STATUS_SECONDS = 3.0
 
 
-class Stage(StrEnum):
+class PodWorkerState(StrEnum):
     SYNC = "sync"
     TERMINATING = "terminating"
     TERMINATED = "terminated"
@@ -69,10 +69,10 @@ class Stage(StrEnum):
 
 
 #: Containers may run in these stages.
-ACTIVE = Stage.SYNC, Stage.TERMINATING
+ACTIVE = PodWorkerState.SYNC, PodWorkerState.TERMINATING
 
 
-class Alarm:
+class SyncTimer:
     """Wakes a pod worker on demand or at the earliest scheduled time. A new timer fires at once."""
 
     def __init__(self, clock: Clock) -> None:
@@ -103,17 +103,17 @@ class Alarm:
 class PodWorker:
     """Runs the sync loop of one pod, from admission to final deletion."""
 
-    def __init__(self, parts: NodeParts, pod: Pod) -> None:
-        self.allocation = Allocation(pod)
-        self.stage = Stage.SYNC
+    def __init__(self, parts: KubeletDependencies, pod: Pod) -> None:
+        self.allocation = PodAllocation(pod)
+        self.stage = PodWorkerState.SYNC
         self.admitted = False
         self.status: Obj = pod.status
-        self.seen = PodSeen(pod.uid)
+        self.seen = RuntimePod(pod.uid)
         self._parts = parts
         #: Starts the next round.
-        self._alarm = Alarm(parts.clock)
-        self._groundwork = Groundwork(parts)
-        self._executor = Executor(parts)
+        self._alarm = SyncTimer(parts.clock)
+        self._groundwork = PodSetup(parts)
+        self._executor = PodActionExecutor(parts)
         self._resizer = Resizer(parts)
         self._publisher = StatusPublisher(parts.api, parts.clock, pod)
         self._backoff = Backoff(*parts.settings.restart_delays)
@@ -138,7 +138,7 @@ class PodWorker:
     @property
     def may_grow(self) -> bool:
         """Whether the pod waits for a resize."""
-        return self.allocation.is_due and self.counts and self.stage is Stage.SYNC
+        return self.allocation.is_due and self.counts and self.stage is PodWorkerState.SYNC
 
     @property
     def counts(self) -> bool:
@@ -169,7 +169,7 @@ class PodWorker:
         """Handles the pod's deletion from the API."""
         if not self.is_gone:
             self.is_gone = self._publisher.gone = True
-            if self.stage is Stage.SYNC:
+            if self.stage is PodWorkerState.SYNC:
                 self._interrupt()
         self._alarm.ring()
 
@@ -190,7 +190,7 @@ class PodWorker:
         is_less = grace_seconds is not None and grace_seconds < grace_period(
             self.pod, None, override=first.grace if first else None
         )
-        if (first is None and self.stage is Stage.SYNC) or (is_stopped and is_less and self.stage in ACTIVE):
+        if (first is None and self.stage is PodWorkerState.SYNC) or (is_stopped and is_less and self.stage in ACTIVE):
             self._verdict = replace(first or verdict, grace=grace_seconds)
             self._interrupt()
             self._alarm.ring()
@@ -202,7 +202,7 @@ class PodWorker:
 
     def probed(self) -> None:
         """Publishes a new probe result at once, even while the current sync waits for a container to stop."""
-        if self._guard is not None and self.stage is Stage.SYNC:
+        if self._guard is not None and self.stage is PodWorkerState.SYNC:
             self._tell(self.seen)
         self._alarm.ring()
 
@@ -214,7 +214,7 @@ class PodWorker:
     # -- Rounds
 
     async def run(self) -> None:
-        while self.stage is not Stage.DONE:
+        while self.stage is not PodWorkerState.DONE:
             await self._alarm.wait()
             try:
                 began, stage = self._parts.clock.monotonic(), self.stage
@@ -245,16 +245,16 @@ class PodWorker:
         self._alarm.set(self._parts.clock.now() + seconds)
 
     async def _round(self) -> None:
-        if self.stage is Stage.SYNC:
+        if self.stage is PodWorkerState.SYNC:
             self._check_deadline()
             deleted = self.is_gone or self.pod.metadata.deletionTimestamp is not None
             if deleted or self._verdict is not None or self.pod.has_ended:
-                self.stage = Stage.TERMINATING
+                self.stage = PodWorkerState.TERMINATING
             else:
                 await self._sync()
-        if self.stage is Stage.TERMINATING:
+        if self.stage is PodWorkerState.TERMINATING:
             await self._terminate()
-        if self.stage is Stage.TERMINATED:
+        if self.stage is PodWorkerState.TERMINATED:
             await self._finish()
 
     def _check_deadline(self) -> None:
@@ -267,10 +267,10 @@ class PodWorker:
         self._verdict = PAST_DEADLINE
         self._parts.events.event(pod_reference(self.pod), NORMAL, PAST_DEADLINE.reason, PAST_DEADLINE.message)
 
-    async def _observe(self) -> PodSeen:
+    async def _observe(self) -> RuntimePod:
         began = self._parts.clock.now()
         seen = replace(await observe_pod(self._parts.runtime, self.pod.uid), asked_at=began)
-        self.seen = seen if self.pod.has_ended else with_lost(seen, self.status)
+        self.seen = seen if self.pod.has_ended else with_lost_containers(seen, self.status)
         return self.seen
 
     async def _sync(self) -> None:
@@ -287,7 +287,7 @@ class PodWorker:
             self.pod, seen, now=parts.clock.now(), backoff=self._backoff, probed=parts.prober.probed(self.pod.uid)
         )
         if actions.kill_pod and not actions.create_sandbox:
-            self.stage = Stage.TERMINATING
+            self.stage = PodWorkerState.TERMINATING
             return
         # Without a start to repeat, earlier reasons are over: their time would make the alarm ring without end.
         self._waiting = actions.waiting if actions.is_empty else self._waiting | actions.waiting
@@ -348,10 +348,10 @@ class PodWorker:
         await self._parts.devices.release(self.pod.uid)
         metrics.REJECTIONS.add(refusal.reason)
         self._parts.events.event(pod_reference(self.pod), WARNING, refusal.reason, refusal.message)
-        self.status = refused_status(self.pod, refusal, self._parts.clock.now())
+        self.status = rejected_status(self.pod, refusal, self._parts.clock.now())
         self._publisher.publish(self.status)
         self._parts.prober.stop_pod(self.pod.uid)
-        self.stage = Stage.TERMINATED
+        self.stage = PodWorkerState.TERMINATED
         self._parts.grant_resizes()  # until now, the node kept room for this pod
 
     def _set_alarm(self) -> None:
@@ -363,9 +363,9 @@ class PodWorker:
         renew = self._parts.volumes.renew_at(self.pod.uid)
         self._alarm.set(max(renew, now + VOLUME_RETRY))  # it may have failed just now
         self._groundwork.is_stale |= renew <= now
-        self._alarm.set(now + (FRESH if self.pod.spec.resourceClaims else RESYNC))  # their health may go stale
+        self._alarm.set(now + (HEALTH_TIMEOUT if self.pod.spec.resourceClaims else RESYNC))  # their health may go stale
 
-    def _tell(self, seen: PodSeen, terminal: bool = False) -> None:
+    def _tell(self, seen: RuntimePod, terminal: bool = False) -> None:
         parts = self._parts
         handler = seen.sandbox.handler if seen.sandbox is not None else ""
         devices = parts.devices.health(self.pod)
@@ -394,7 +394,7 @@ class PodWorker:
             text = f"Pod resize completed: {summary(self.pod)}"
             parts.events.event(pod_reference(self.pod), NORMAL, "ResizeCompleted", text)
         if self.status != before:
-            metrics.note_status(before, self.status, parts.clock.monotonic() - self._began)
+            metrics.record_status_change(before, self.status, parts.clock.monotonic() - self._began)
         self._publisher.publish(self.status)
 
     async def _terminate(self) -> None:
@@ -406,7 +406,7 @@ class PodWorker:
         untouched = not seen.containers and pod.has_ended
         status_task = None
         if seen.running:  # others would be said to have ended, and the scheduler would give their place away too early
-            status_task = spawn(self._keep_telling(seen), f"readiness of ending pod {pod.full_name}")
+            status_task = spawn(self._publish_while_terminating(seen), f"readiness of ending pod {pod.full_name}")
         try:
             await parts.stopper.stop_pod(pod, seen, self._verdict.grace if self._verdict else None)
         finally:
@@ -421,17 +421,17 @@ class PodWorker:
         await parts.claims.release(pod.uid)
         parts.prober.stop_pod(pod.uid)
         if not untouched:
-            self._tell_of_the_end(seen)
-        self.stage = Stage.TERMINATED
+            self._publish_terminal_status(seen)
+        self.stage = PodWorkerState.TERMINATED
         parts.grant_resizes()
 
-    async def _keep_telling(self, seen: PodSeen) -> None:
+    async def _publish_while_terminating(self, seen: RuntimePod) -> None:
         """Publishes readiness during termination: a draining pod fails its probe, and then gets no new clients."""
         while True:
-            self._tell_of_the_end(seen)
+            self._publish_terminal_status(seen)
             await self._alarm.wait()
 
-    def _tell_of_the_end(self, seen: PodSeen) -> None:
+    def _publish_terminal_status(self, seen: RuntimePod) -> None:
         try:
             self._tell(seen, terminal=True)
         except Exception as error:  # noqa: BLE001 - a pod that no status can be made for has to end, too
@@ -453,9 +453,9 @@ class PodWorker:
                 await parts.api.delete(pod_path(pod.metadata.namespace, pod.metadata.name), options)
         await remove_all(parts.runtime, self.seen)  # nothing has changed since all of it was stopped
         await asyncio.to_thread(remove_tree, Path(log_directory(str(parts.settings.pod_log_dir), pod)))
-        self.stage = Stage.DONE
+        self.stage = PodWorkerState.DONE
 
     async def forget_containers(self) -> None:
         """Removes the remaining containers of a finished pod, with their logs."""
-        if self.stage is Stage.TERMINATED:
+        if self.stage is PodWorkerState.TERMINATED:
             await remove_all(self._parts.runtime, await self._observe())

@@ -9,8 +9,8 @@ from pathlib import Path
 from component_base import mount_table
 from component_base.isolated_io import isolated, probe
 from component_base.locks import Locks
-from component_base.programs import Ended, run_program
-from component_base.tasks import to_the_end
+from component_base.subprocesses import ProcessResult, run_program
+from component_base.tasks import run_shielded
 from kubelet.volumes.mounts import Mounts, unmount_all
 from kubelet.volumes.payload import VolumeError
 
@@ -27,7 +27,7 @@ _HEAD = 1 << 20
 _BROKEN = 4
 
 
-class Disks:
+class VolumeMounter:
     def __init__(self, root: Path, mounts: Mounts) -> None:
         self._root, self._mounts = root, mounts
         self._locks = Locks()
@@ -57,7 +57,7 @@ class Disks:
         is_new = await isolated(uid, mount)
         try:
             if options:  # also for an existing mount: an earlier kubelet may have been killed at this point
-                await _run("mount", *_chosen(["remount", "bind", *options]), str(target))
+                await _run("mount", *_option_args(["remount", "bind", *options]), str(target))
         except VolumeError:
             if is_new:  # no container may get it without its options
                 await isolated(uid, unmount_all, self._mounts, target)
@@ -79,9 +79,9 @@ class Disks:
                 return str(target)
             if not mount_table.has_disk(number, await asyncio.to_thread(mount_table.read)):
                 # Also if the pod is deleted meanwhile: nobody could use a disk that is formatted in part.
-                await to_the_end(self._check(disk, kind, read_only or "ro" in options))
+                await run_shielded(self._check(disk, kind, read_only or "ro" in options))
             await asyncio.to_thread(target.mkdir, mode=0o750, parents=True, exist_ok=True)
-            await _run("mount", "-t", kind, *_chosen(options), disk, str(target))
+            await _run("mount", "-t", kind, *_option_args(options), disk, str(target))
         return str(target)
 
     async def share(self, uid: str, volume: str, source: str, options: Sequence[str]) -> str:
@@ -91,7 +91,7 @@ class Disks:
             if not await self.is_mounted(str(target)):
                 await asyncio.to_thread(target.mkdir, mode=0o750, parents=True, exist_ok=True)
                 # As a child of mount(8), it would go on after that is killed because the pod is deleted.
-                await _run("mount.nfs", source, str(target), *_chosen(options))
+                await _run("mount.nfs", source, str(target), *_option_args(options))
         return str(target)
 
     async def _check(self, disk: str, kind: str, read_only: bool) -> None:
@@ -103,7 +103,7 @@ class Disks:
             log.info("formatting the blank disk %s as %s", disk, kind)
             await _run(f"mkfs.{kind}", *_OPTIONS.get(kind, ()), disk)
         elif not read_only and (ended := await _start("fsck", "-a", disk)).code & _BROKEN:
-            raise VolumeError(f"disk {disk} has errors that fsck cannot correct: {_words(ended)}")
+            raise VolumeError(f"disk {disk} has errors that fsck cannot correct: {_output_text(ended)}")
 
 
 def _read_head(disk: str) -> None:
@@ -111,7 +111,7 @@ def _read_head(disk: str) -> None:
         file.read(_HEAD)
 
 
-async def grow(disk: str, mounted: str) -> None:
+async def resize_filesystem(disk: str, mounted: str) -> None:
     """Expands a mounted filesystem to the size of its device. Raises VolumeError."""
     kind = (await _run("blkid", "-p", "-s", "TYPE", "-o", "value", disk)).output.decode().strip()
     match kind:
@@ -125,23 +125,23 @@ async def grow(disk: str, mounted: str) -> None:
             raise VolumeError(f"resize of format {kind} is not supported for disk {disk}")
 
 
-def _chosen(options: Sequence[str]) -> list[str]:
+def _option_args(options: Sequence[str]) -> list[str]:
     return ["-o", ",".join(options)] if options else []
 
 
-async def _start(*command: str) -> Ended:
+async def _start(*command: str) -> ProcessResult:
     try:
         return await run_program(command)
     except OSError as error:
         raise VolumeError(f"cannot run {command[0]}: {error.strerror}") from error
 
 
-async def _run(*command: str) -> Ended:
+async def _run(*command: str) -> ProcessResult:
     ended = await _start(*command)
     if ended.code:
-        raise VolumeError(f"{' '.join(command)} failed ({ended.code}): {_words(ended)}")
+        raise VolumeError(f"{' '.join(command)} failed ({ended.code}): {_output_text(ended)}")
     return ended
 
 
-def _words(ended: Ended) -> str:
+def _output_text(ended: ProcessResult) -> str:
     return (ended.errors or ended.output).decode(errors="replace").strip()

@@ -8,17 +8,17 @@ from apimachinery import Obj, timestamps
 from component_base.clock import Clock
 from component_base.rpc import Code
 from component_base.tasks import wait_at_most
-from kubeclient.agreements.volumes import Amounts, storage
+from kubeclient.contracts.volumes import Amounts, storage
 from kubeclient.failures import failures
 from kubeclient.rest import MERGE
 from kubelet.api import Api
 from kubelet.events import NORMAL, WARNING, Events
 from kubelet.volumes import disks
-from kubelet.volumes.claims import ClaimedVolume
-from kubelet.volumes.csi.driver import CAN, CallError, of_volume
-from kubelet.volumes.csi.mounting import CsiVolumes
-from kubelet.volumes.csi.records import DriverRecord
+from kubelet.volumes.csi.driver import NODE_CAPABILITY, CsiCallError, source_from_pv
+from kubelet.volumes.csi.mounting import CsiMounter
+from kubelet.volumes.csi.records import CsiVolumeRecord
 from kubelet.volumes.payload import VolumeError
+from kubelet.volumes.persistent_volumes import ClaimedVolume
 from skiff_pb.csi import csi_pb2 as csi
 
 log = logging.getLogger(__name__)
@@ -27,16 +27,16 @@ PENDING = ("NodeResizePending", "NodeResizeInProgress")
 FAILED = "NodeResizeError"
 CONDITIONS = ("Resizing", "FileSystemResizePending", "ControllerResizeError", FAILED)
 #: On a claim: its volume does not have to grow on each node that has it.
-ON_NO_NODE = "volume.kubernetes.io/node-expansion-not-required"
+NODE_EXPANSION_NOT_REQUIRED = "volume.kubernetes.io/node-expansion-not-required"
 #: What a driver returns if the volume can never have this size.
-IMPOSSIBLE = (Code.INVALID_ARGUMENT, Code.OUT_OF_RANGE, Code.NOT_FOUND)
+INFEASIBLE_CODES = (Code.INVALID_ARGUMENT, Code.OUT_OF_RANGE, Code.NOT_FOUND)
 
 
-class Expander:
+class VolumeExpander:
     def __init__(
         self,
         api: Api,
-        volumes: CsiVolumes,
+        volumes: CsiMounter,
         events: Events,
         clock: Clock,
         local: Callable[[], Mapping[str, ClaimedVolume]] = dict,
@@ -50,12 +50,12 @@ class Expander:
         self._sizes: dict[str, int] = {}
 
     async def run(self) -> None:
-        known: dict[str, DriverRecord | ClaimedVolume] = {}
+        known: dict[str, CsiVolumeRecord | ClaimedVolume] = {}
         due = self._clock.monotonic() + PERIOD
         while True:
             await wait_at_most(due - self._clock.monotonic(), self._news, self._clock)
             self._news.clear()
-            held: dict[str, DriverRecord | ClaimedVolume] = {**dict(self._volumes.writable()), **self._local()}
+            held: dict[str, CsiVolumeRecord | ClaimedVolume] = {**dict(self._volumes.writable()), **self._local()}
             if self._clock.monotonic() >= due:
                 known, due = {}, self._clock.monotonic() + PERIOD
             for name, record in held.items():
@@ -68,7 +68,7 @@ class Expander:
             known = held
             self._sizes = {name: size for name, size in self._sizes.items() if name in held}
 
-    async def look(self, name: str, record: DriverRecord | ClaimedVolume) -> None:
+    async def look(self, name: str, record: CsiVolumeRecord | ClaimedVolume) -> None:
         """Expands the PersistentVolume `name` on this node if needed, and updates its PVC's status. Raises
         StatusError.
         """
@@ -87,7 +87,7 @@ class Expander:
         is_old = known < wanted and not status.get("allocatedResources")
         # The claim knows the new size when the first node is done. The others follow.
         is_shared = here < wanted <= known and "ReadWriteMany" in spec["accessModes"]
-        is_shared &= ON_NO_NODE not in (meta.get("annotations") or {})
+        is_shared &= NODE_EXPANSION_NOT_REQUIRED not in (meta.get("annotations") or {})
         if state not in PENDING and (state or not (is_old or is_shared)):
             return
         if state == PENDING[0]:
@@ -98,15 +98,15 @@ class Expander:
         reference = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "uid": meta["uid"]}
         reference |= {"namespace": meta.get("namespace", ""), "name": meta["name"]}
         try:
-            if isinstance(record, DriverRecord):
+            if isinstance(record, CsiVolumeRecord):
                 await self._grow(name, spec, record, wanted)
             elif record.disk:  # a directory has the size of the disk that it is on
-                await disks.grow(record.disk, record.path)
+                await disks.resize_filesystem(record.disk, record.path)
         except VolumeError as error:
             text = f'MountVolume.NodeExpandVolume failed for volume "{name}" : {error}'
             self._events.event(reference, WARNING, "FileSystemResizeFailed", text)
             if state:
-                await self._tell_failure(path, claim, error, wanted)
+                await self._record_resize_error(path, claim, error, wanted)
             return
         self._sizes[name] = wanted
         left = [one for one in status.get("conditions") or () if one["type"] not in CONDITIONS]
@@ -120,9 +120,9 @@ class Expander:
         text = f'MountVolume.NodeExpandVolume succeeded for volume "{name}" '
         self._events.event(reference, NORMAL, "FileSystemResizeSuccessful", text)
 
-    async def _tell_failure(self, path: str, claim: Obj, error: VolumeError, size: int) -> None:
+    async def _record_resize_error(self, path: str, claim: Obj, error: VolumeError, size: int) -> None:
         """Marks sizes that cannot be had here: then the resizer takes the smaller one that the user may request."""
-        if not isinstance(error, CallError) or not error.is_final:
+        if not isinstance(error, CsiCallError) or not error.is_final:
             return
         status, wanted = claim["status"], storage(claim["spec"]["resources"]["requests"])
         others = [one for one in status.get("conditions") or () if one["type"] != FAILED]
@@ -133,13 +133,13 @@ class Expander:
             now = timestamps.format(self._clock.now())
             failed = {"type": FAILED, "status": "True", "lastTransitionTime": now, "message": message}
             status_patch["conditions"] = [*others, failed]
-        if error.code in IMPOSSIBLE or (before is not None and wanted != size):
+        if error.code in INFEASIBLE_CODES or (before is not None and wanted != size):
             status_patch["allocatedResourceStatuses"] = {"storage": "NodeResizeInfeasible"}
         if status_patch:
             await self._api.patch(f"{path}/status", {"status": status_patch}, MERGE)
 
-    async def _grow(self, name: str, spec: Obj, record: DriverRecord, size: int) -> None:
-        source, driver = of_volume(name, spec, read_only=False), self._volumes.driver(record)
+    async def _grow(self, name: str, spec: Obj, record: CsiVolumeRecord, size: int) -> None:
+        source, driver = source_from_pv(name, spec, read_only=False), self._volumes.driver(record)
         request = csi.NodeExpandVolumeRequest(
             volume_id=record.volumeHandle,
             volume_path=record.target,
@@ -148,5 +148,5 @@ class Expander:
             volume_capability=await driver.capability(source, None),
             secrets=await self._volumes.secret(source.expand_secret),
         )
-        if await driver.can(CAN.EXPAND_VOLUME):
+        if await driver.can(NODE_CAPABILITY.EXPAND_VOLUME):
             await driver.call("NodeExpandVolume", request)

@@ -14,7 +14,7 @@ from typing import Protocol
 from component_base import mount_table
 from component_base.mounting import MS_BIND, MS_PRIVATE, MS_REC, MS_SHARED, MS_SLAVE, mount
 from component_base.mounting import unmount as unmount
-from component_base.shared_trees import walk_down
+from component_base.safe_paths import walk_down
 from kubelet.volumes.payload import VolumeError
 
 DEVICES = "volumeDevices"
@@ -138,7 +138,7 @@ def bind_subpath(root: Path, relative: str, target: Path, bidirectional: bool = 
         os.close(descriptor)
 
 
-def show_device(root: Path, uid: str, plugin: str, volume: str, device: str) -> None:
+def link_block_device(root: Path, uid: str, plugin: str, volume: str, device: str) -> None:
     """Links to a block device, where tools look for it: in the pod's directory and in that of the volume's plugin, such
     as `kubernetes.io/local-volume`. Upstream has a mount there, but a link needs no care after a crash. Raises OSError.
     """
@@ -150,7 +150,7 @@ def show_device(root: Path, uid: str, plugin: str, volume: str, device: str) -> 
             link.symlink_to(device)
 
 
-def hide_devices(root: Path, uid: str) -> None:
+def unlink_block_devices(root: Path, uid: str) -> None:
     """Removes a pod's block device links from the plugin directories. Needs the pod's directory, which names them."""
     for link in (root / "pods" / uid / DEVICES).glob("*/*"):
         directory = _of_volume(root, link.parent.name, link.name)

@@ -13,26 +13,26 @@ import stat
 from itertools import chain
 from pathlib import Path
 
-from component_base.shared_trees import deepest_first
+from component_base.safe_paths import deepest_first
 
 log = logging.getLogger(__name__)
-FOLDER_MODE = 0o2770
+DIRECTORY_MODE = 0o2770
 FILE_MODE = 0o660
 
 
-def give_to_group(path: Path, group: int | None, *, only_if_root_differs: bool = False) -> None:
+def apply_fs_group(path: Path, group: int | None, *, only_if_root_differs: bool = False) -> None:
     """Applies fsGroup recursively. With `only_if_root_differs`, does nothing if `path` itself already matches."""
     if group is None:
         return
     root, last_error = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC), ""
     try:
         found = os.fstat(root)
-        if only_if_root_differs and found.st_gid == group and found.st_mode & FOLDER_MODE == FOLDER_MODE:
+        if only_if_root_differs and found.st_gid == group and found.st_mode & DIRECTORY_MODE == DIRECTORY_MODE:
             return
         # The root directory is changed last, as a sign that everything in it is done.
         for parent, name in chain(deepest_first(root, through_mounts=True), [(root, ".")]):
             try:
-                _give_entry(parent, name, group)
+                _set_group(parent, name, group)
             except FileNotFoundError:
                 pass  # another process has just removed it
             except OSError as error:
@@ -43,7 +43,7 @@ def give_to_group(path: Path, group: int | None, *, only_if_root_differs: bool =
         log.warning("not all of %s can be given to group %d: %s", path, group, last_error)
 
 
-def _give_entry(parent: int, name: str, group: int) -> None:
+def _set_group(parent: int, name: str, group: int) -> None:
     entry = os.open(name, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=parent)
     try:
         found = os.fstat(entry)
@@ -52,7 +52,7 @@ def _give_entry(parent: int, name: str, group: int) -> None:
         else:
             itself = f"/proc/self/fd/{entry}"  # the only way to change a file that is opened with O_PATH
             os.chown(itself, -1, group)
-            more = FOLDER_MODE if stat.S_ISDIR(found.st_mode) else FILE_MODE
+            more = DIRECTORY_MODE if stat.S_ISDIR(found.st_mode) else FILE_MODE
             os.chmod(itself, stat.S_IMODE(found.st_mode) | more)
     finally:
         os.close(entry)

@@ -3,30 +3,30 @@
 from collections.abc import Mapping, Sequence
 
 from kubelet.containers import env
+from kubelet.containers.config_inputs import ConfigError, ConfigObjects, NodeProperties, ObjectKey
 from kubelet.containers.env import field_value, resource_value
-from kubelet.containers.facts import ConfigError, ConfigObjects, NodeFacts, ObjectKey
 from kubelet.containers.security import run_as_user
 from kubelet.pod import ConfigMapVolume, DownwardVolume, Pod, ProjectedSource, Volume
-from kubelet.volumes.atomic import File
+from kubelet.volumes.atomic_writer import File
 
 
 class VolumeError(Exception):
     """The volume cannot be set up now; the text is that of the FailedMount event."""
 
 
-class NotYet(VolumeError):
+class VolumePendingError(VolumeError):
     """The volume is waiting for another component. An event is only recorded if this persists."""
 
 
-class NotAttachedYet(NotYet):
+class NotAttachedError(VolumePendingError):
     """The attach/detach controller and the CSI attacher have not attached the volume yet."""
 
 
-class NodeIsFull(NotAttachedYet):
+class AttachSlotsFullError(NotAttachedError):
     """The driver cannot attach one more volume to this node now."""
 
 
-class AttachLimitReached(VolumeError):
+class AttachLimitError(VolumeError):
     """The node has been at its volume attach limit for too long: the pod must run elsewhere."""
 
 
@@ -57,7 +57,7 @@ def volume_payload(
     *,
     objects: ConfigObjects,
     granted: Mapping[int, Mapping[str, bytes]],
-    node: NodeFacts,
+    node: NodeProperties,
     pod_ips: tuple[str, ...] = (),
 ) -> dict[str, File]:
     """Returns the files of a configMap, secret, downwardAPI or projected volume, by path.
@@ -104,7 +104,7 @@ def _object(
 
 
 def _downward(
-    pod: Pod, source: DownwardVolume, mode: int | None, node: NodeFacts, pod_ips: tuple[str, ...]
+    pod: Pod, source: DownwardVolume, mode: int | None, node: NodeProperties, pod_ips: tuple[str, ...]
 ) -> dict[str, File]:
     out: dict[str, File] = {}
     for item in source.items or ():

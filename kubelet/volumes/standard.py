@@ -18,9 +18,9 @@ import msgspec
 
 from apimachinery import Obj
 from component_base.durability import sync_directory
-from component_base.shared_trees import remove_tree
-from kubeclient.agreements.node_folders import PROVISIONER, VOLUME_NAME
-from kubeclient.agreements.volumes import PROVISIONED_BY
+from component_base.safe_paths import remove_tree
+from kubeclient.contracts.local_path_volumes import PROVISIONER, VOLUME_NAME
+from kubeclient.contracts.volumes import PROVISIONED_BY
 
 #: The directory's name below the kubelet's root, unless --volumes-dir is given.
 DEFAULT_DIRECTORY = "node-folders"

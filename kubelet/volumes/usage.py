@@ -7,25 +7,25 @@ from dataclasses import dataclass, field, replace
 
 from component_base.clock import Clock
 from component_base.isolated_io import isolated, probe
-from component_base.last_figures import LastFigures
-from component_base.shared_trees import disk_usage
+from component_base.measurement_cache import MeasurementCache
+from component_base.safe_paths import disk_usage
 from kubelet.pod import Pod, Volume
-from kubelet.volumes.claims import HOST_PATH, NFS, ClaimedVolume, claim_name
-from kubelet.volumes.csi.driver import CAN
-from kubelet.volumes.csi.mounting import CsiVolumes
-from kubelet.volumes.csi.records import DriverRecord
-from kubelet.volumes.setup import PodVolumes
+from kubelet.volumes.csi.driver import NODE_CAPABILITY
+from kubelet.volumes.csi.mounting import CsiMounter
+from kubelet.volumes.csi.records import CsiVolumeRecord
+from kubelet.volumes.persistent_volumes import HOST_PATH, NFS, ClaimedVolume, claim_name
+from kubelet.volumes.volume_manager import VolumeManager
 from skiff_pb.csi import csi_pb2 as csi
 
 PERIOD = 60.0
 #: Seconds for a driver's response: other volumes are measured after it.
-PATIENCE = 5.0
+CSI_TIMEOUT = 5.0
 #: Likewise for the response of a filesystem.
 STATFS_SECONDS = 2.0
 
 
 @dataclass(frozen=True, slots=True)
-class VolumeUse:
+class VolumeStats:
     """A volume's capacity and usage, in bytes and inodes. Volumes on the same disk share its capacity."""
 
     capacity: int = 0
@@ -38,14 +38,14 @@ class VolumeUse:
     at: float = field(default=0.0, compare=False)
 
 
-class VolumeMeter:
-    def __init__(self, volumes: PodVolumes, csi: CsiVolumes, clock: Clock) -> None:
+class VolumeStatsCollector:
+    def __init__(self, volumes: VolumeManager, csi: CsiMounter, clock: Clock) -> None:
         self._volumes, self._csi = volumes, csi
         #: By the pod's uid and the volume's name, with its path.
         self._ready: dict[tuple[str, str], tuple[Pod, Volume, str]] = {}
-        self._figures = LastFigures(self._measure, clock, PERIOD)
+        self._figures = MeasurementCache(self._measure, clock, PERIOD)
 
-    async def look(self, pods: Collection[Pod], claims_only: bool = False) -> dict[tuple[str, str], VolumeUse]:
+    async def look(self, pods: Collection[Pod], claims_only: bool = False) -> dict[tuple[str, str], VolumeStats]:
         """Returns volume statistics by (pod UID, volume name). `claims_only` avoids walking emptyDirs: PVCs only."""
         self._ready = {
             (pod.uid, volume.name): (pod, volume, path)
@@ -56,7 +56,7 @@ class VolumeMeter:
         wanted = [key for key, (pod, volume, _) in self._ready.items() if not claims_only or claim_name(pod, volume)]
         return {key: replace(use, at=at) for key, (at, use) in (await self._figures.of(wanted)).items()}
 
-    async def _measure(self, key: tuple[str, str]) -> VolumeUse | None:
+    async def _measure(self, key: tuple[str, str]) -> VolumeStats | None:
         _, volume, path = self._ready[key]
         record = self._csi.published(path)
         if record is not None:
@@ -70,32 +70,32 @@ class VolumeMeter:
         await probe(path, os.statvfs, path, timeout=STATFS_SECONDS)
         return await isolated(path, measure, path, None)
 
-    async def _ask(self, record: DriverRecord) -> VolumeUse | None:
+    async def _ask(self, record: CsiVolumeRecord) -> VolumeStats | None:
         """Calls NodeGetVolumeStats; returns None if the CSI driver does not support it."""
         driver = self._csi.driver(record)
-        async with asyncio.timeout(PATIENCE):
-            if not await driver.can(CAN.GET_VOLUME_STATS):
+        async with asyncio.timeout(CSI_TIMEOUT):
+            if not await driver.can(NODE_CAPABILITY.GET_VOLUME_STATS):
                 return None
         request = csi.NodeGetVolumeStatsRequest(
             volume_id=record.volumeHandle, volume_path=record.target, staging_target_path=record.staging
         )
-        response: csi.NodeGetVolumeStatsResponse = await driver.call("NodeGetVolumeStats", request, PATIENCE)
+        response: csi.NodeGetVolumeStatsResponse = await driver.call("NodeGetVolumeStats", request, CSI_TIMEOUT)
         by_unit = {one.unit: one for one in response.usage}
         size = by_unit.get(csi.VolumeUsage.BYTES, csi.VolumeUsage())
         files = by_unit.get(csi.VolumeUsage.INODES, csi.VolumeUsage())
-        return VolumeUse(size.total, size.available, size.used, files.total, files.available, files.used)
+        return VolumeStats(size.total, size.available, size.used, files.total, files.available, files.used)
 
 
-def measure(path: str, claimed: ClaimedVolume | None) -> VolumeUse:
+def measure(path: str, claimed: ClaimedVolume | None) -> VolumeStats:
     """Returns the usage of a claimed volume's filesystem, or adds up the files of any other volume. Blocks."""
     if claimed is not None and claimed.device_of:
         with open(path, "rb") as device:
-            return VolumeUse(capacity=device.seek(0, os.SEEK_END))
+            return VolumeStats(capacity=device.seek(0, os.SEEK_END))
     disk = os.statvfs(path)
     used, inodes_used = (disk.f_blocks - disk.f_bfree) * disk.f_frsize, disk.f_files - disk.f_ffree
     if claimed is None:
         used, inodes_used = disk_usage(path)
-    return VolumeUse(
+    return VolumeStats(
         capacity=disk.f_blocks * disk.f_frsize,
         available=disk.f_bavail * disk.f_frsize,
         used=used,

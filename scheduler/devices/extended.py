@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from msgspec import convert
 
 from apimachinery import Obj
-from kubeclient.agreements.devices import EXTENDED, FINALIZER, ResourceClaim
+from kubeclient.contracts.devices import EXTENDED, FINALIZER, ResourceClaim
 from scheduler.requests import counted
 from scheduler.views import Container, Pod
 

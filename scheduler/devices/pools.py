@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from apimachinery.quantity import ZERO, Quantity
-from kubeclient.agreements.devices import Device, DeviceId, DeviceResult, ResourceSlice, SliceSpec
+from kubeclient.contracts.devices import Device, DeviceId, DeviceResult, ResourceSlice, SliceSpec
 
 #: By the names of a set and of a counter in it.
 Counters = Mapping[tuple[str, str], Quantity]
@@ -38,7 +38,7 @@ class Pool:
 
 
 @dataclass(frozen=True, slots=True)
-class Offer:
+class CandidateDevice:
     """A device accessible from a node, with its ResourceSlice and pool."""
 
     id: DeviceId
@@ -48,7 +48,7 @@ class Offer:
 
 
 @dataclass(frozen=True, slots=True)
-class InUse:
+class AllocatedDevices:
     """The devices allocated to ResourceClaims. `shares` holds the consumed capacity of shared devices."""
 
     devices: Counter[DeviceId] = field(default_factory=Counter)
@@ -71,7 +71,7 @@ class InUse:
                 del users[one.id]
 
 
-def newest(slices: Iterable[ResourceSlice]) -> list[Pool]:
+def current_pools(slices: Iterable[ResourceSlice]) -> list[Pool]:
     """Groups ResourceSlices into pools of the newest generation, in allocation order: by driver and name."""
     parts: dict[tuple[str, str], list[ResourceSlice]] = defaultdict(list)
     for one in slices:
@@ -84,13 +84,13 @@ def newest(slices: Iterable[ResourceSlice]) -> list[Pool]:
     return found
 
 
-def offers(pools: Iterable[Pool], node: str, labels: Mapping[str, str]) -> tuple[list[Offer], str]:
+def offers(pools: Iterable[Pool], node: str, labels: Mapping[str, str]) -> tuple[list[CandidateDevice], str]:
     """Returns the devices that a node can use, and a message about a currently unusable pool of the node, or "".
 
     Devices with binding conditions come last, as they may prove unusable.
     """
-    usual: list[Offer] = []
-    late: list[Offer] = []
+    usual: list[CandidateDevice] = []
+    late: list[CandidateDevice] = []
     pool_error = ""
     for pool in pools:
         here = [
@@ -103,7 +103,7 @@ def offers(pools: Iterable[Pool], node: str, labels: Mapping[str, str]) -> tuple
             pool_error = pool_error or f"resource pool {pool.driver}/{pool.name} is currently {reason}"
             continue
         own = [
-            Offer((pool.driver, pool.name, device.name), device, part, pool)
+            CandidateDevice((pool.driver, pool.name, device.name), device, part, pool)
             for part in here
             for device in part.devices
             if not part.perDeviceNodeSelection or _reaches(device, node, labels)
@@ -118,7 +118,7 @@ def _reaches(place: SliceSpec | Device, node: str, labels: Mapping[str, str]) ->
     return place.allNodes or place.nodeName == node
 
 
-def free_counters(pool: Pool, used: InUse) -> Counters:
+def free_counters(pool: Pool, used: AllocatedDevices) -> Counters:
     """Returns the pool's shared counters minus the consumption of allocated devices (KEP-4815)."""
     left = {
         (shared.name, name): Quantity.parse(counter["value"])
@@ -145,7 +145,7 @@ def consumed_counters(devices: Iterable[Device]) -> Counters:
     return total
 
 
-def consumed_capacity(wanted: Mapping[str, str], offer: Offer) -> Amounts | None:
+def consumed_capacity(wanted: Mapping[str, str], offer: CandidateDevice) -> Amounts | None:
     """Returns the device capacity that a request consumes, rounded up by the requestPolicy (KEP-5075).
 
     Returns None if the device cannot satisfy the request. Capacity names may have the driver as their domain, or none.

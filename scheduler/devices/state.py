@@ -9,12 +9,12 @@ from itertools import chain
 from msgspec import convert, structs
 
 from apimachinery import Obj
-from kubeclient.agreements import devices
-from kubeclient.informer import Informers
+from kubeclient.contracts import devices
+from kubeclient.informer import InformerFactory
 from scheduler.arrays import Mask
+from scheduler.devices.allocator import SelectedDevice
 from scheduler.devices.extended import ExtendedClaim
-from scheduler.devices.pools import InUse, Pool, newest
-from scheduler.devices.search import Chosen
+from scheduler.devices.pools import AllocatedDevices, Pool, current_pools
 from scheduler.queue import DEVICE_CLASS_CHANGED, DEVICES_CHANGED
 
 
@@ -33,18 +33,18 @@ class Reservation:
 
 
 @dataclass(slots=True)
-class Searched:
+class CachedAllocations:
     """Cached allocator results for pods with identical ResourceClaims; only `stale` nodes are searched again."""
 
     stale: list[str]
-    found: dict[str, list[list[Chosen]]] = field(default_factory=dict)
+    found: dict[str, list[list[SelectedDevice]]] = field(default_factory=dict)
     refused: dict[str, Mask] = field(default_factory=dict)
     #: By driver and pool, the nodes to which it has offered devices.
     reached: dict[tuple[str, str], set[str]] = field(default_factory=dict)
 
 
 class DeviceState:
-    def __init__(self, informers: Informers) -> None:
+    def __init__(self, informers: InformerFactory) -> None:
         self.claims = informers.of(devices.CLAIMS, devices.ResourceClaim)
         self._classes = informers.of(devices.DEVICE_CLASSES, devices.DeviceClass)
         self._slices = informers.of(devices.SLICES, devices.ResourceSlice)
@@ -54,8 +54,8 @@ class DeviceState:
         self._held: dict[str, Sequence[devices.DeviceResult]] = {}
         #: The present pools by the name of their only node, "" for the others; None if they have changed.
         self._current: dict[str, list[Pool]] | None = None
-        self.used = InUse()
-        self.searched: dict[Hashable, Searched] = {}
+        self.used = AllocatedDevices()
+        self.searched: dict[Hashable, CachedAllocations] = {}
         self.claims.add_index("extended", _pods_with_extended)
         self.claims.add_handler(self._claim_changed)
         for informer in (self._classes, self._slices, self._rules):
@@ -115,7 +115,7 @@ class DeviceState:
         """Returns the resource pools that may have devices for the node."""
         if self._current is None:
             self._current = {}
-            for pool in newest(map(self._tainted, self._slices.values())):
+            for pool in current_pools(map(self._tainted, self._slices.values())):
                 nodes = {part.nodeName for part in pool.slices}
                 self._current.setdefault(nodes.pop() if len(nodes) == 1 else "", []).append(pool)
         own, shared = self._current.get(node, ()), self._current.get("", ())

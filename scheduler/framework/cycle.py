@@ -11,10 +11,10 @@ from dataclasses import dataclass
 from component_base.free_memory import empty_at_rest
 from component_base.rng import Rng
 from scheduler.arrays import Mask, Scores, np
-from scheduler.columns import NodeTable
 from scheduler.framework.profile import Profile, Weighted
+from scheduler.node_table import NodeTable
 from scheduler.plugins import Filter
-from scheduler.plugins.node_fit import BalancedAllocation, NodeResourcesFit
+from scheduler.plugins.node_resources import BalancedAllocation, NodeResourcesFit
 from scheduler.pod_info import PodInfo
 
 
@@ -31,7 +31,12 @@ class SchedulingDecision:
 
 
 def decide(
-    pod: PodInfo, table: NodeTable, profile: Profile, rng: Rng, nominated: str = "", alike: "Alike | None" = None
+    pod: PodInfo,
+    table: NodeTable,
+    profile: Profile,
+    rng: Rng,
+    nominated: str = "",
+    alike: "EquivalenceCache | None" = None,
 ) -> SchedulingDecision:
     """Filters and scores the nodes for a pod, and selects the best.
 
@@ -44,10 +49,12 @@ def decide(
                 mask = mask & verdict.passing(table)
         if mask.any():
             return SchedulingDecision(choose(pod, table, mask, scores, profile.relative_scores, rng, nominated))
-    return explained(pod, table, profile, rng, nominated)
+    return decide_with_diagnosis(pod, table, profile, rng, nominated)
 
 
-def explained(pod: PodInfo, table: NodeTable, profile: Profile, rng: Rng, nominated: str) -> SchedulingDecision:
+def decide_with_diagnosis(
+    pod: PodInfo, table: NodeTable, profile: Profile, rng: Rng, nominated: str
+) -> SchedulingDecision:
     """Schedules a pod by running every filter on all nodes, which yields the reasons if no node fits."""
     if len(table) == 0:
         return SchedulingDecision(None, "no nodes available to schedule pods", frozenset({"NodeName"}))
@@ -102,7 +109,7 @@ MAX_SHAPES = 64
 
 
 @dataclass(slots=True)
-class _Known:
+class _CacheEntry:
     """`possible` are the nodes that pass if they have room, `passing` those that have it now. Both include the first
     `seen` changes of usage in this generation of the table.
     """
@@ -114,7 +121,7 @@ class _Known:
     seen: int
 
 
-class Alike:
+class EquivalenceCache:
     """Caches filter and score results for pods with the same `shape`, such as replicas of one template.
 
     A scheduling cycle then evaluates only the nodes that have changed.
@@ -124,7 +131,7 @@ class Alike:
         self._table, self._fit = table, profile.fit
         self._node_filters = [one for one in profile.filters if one not in (self._fit, *profile.domain_filters)]
         self._scores = [(p, w) for p, w in profile.scores if isinstance(p, NodeResourcesFit | BalancedAllocation)]
-        self._known: OrderedDict[bytes, _Known] = OrderedDict()
+        self._known: OrderedDict[bytes, _CacheEntry] = OrderedDict()
         empty_at_rest(self._forget)
 
     def _forget(self) -> None:
@@ -145,7 +152,7 @@ class Alike:
         self._known.move_to_end(shape)
         return known.passing, known.scores
 
-    def _judge(self, pod: PodInfo) -> _Known:
+    def _judge(self, pod: PodInfo) -> _CacheEntry:
         table = self._table
         possible = feasible(pod, table, self._node_filters)
         passing = possible if self._fit is None else possible & self._fit.filter(pod, table).passing(table)
@@ -153,4 +160,4 @@ class Alike:
         for scoring, weight in self._scores:
             if (more := scoring.score(pod, table, passing)) is not None:
                 scores = scores + weight * more
-        return _Known(possible, passing, scores, table.generation, len(table.used))
+        return _CacheEntry(possible, passing, scores, table.generation, len(table.used))

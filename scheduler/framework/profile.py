@@ -10,15 +10,21 @@ from kubeclient.views import LabelSelector
 from scheduler.cache import Cache
 from scheduler.plugins import Filter, Score
 from scheduler.plugins.dynamic_resources import DynamicResources
-from scheduler.plugins.node_choice import NamedNodes, NodeAffinity, NodeDeclaredFeatures, NodePorts, NodeUnschedulable
-from scheduler.plugins.node_fit import BalancedAllocation, ImageLocality, NodeResourcesFit
-from scheduler.plugins.pods_near import InterPodAffinity, NamespaceLabels
+from scheduler.plugins.inter_pod_affinity import InterPodAffinity, NamespaceLabels
+from scheduler.plugins.node_constraints import (
+    NodeAffinity,
+    NodeDeclaredFeatures,
+    NodeNamePreFilter,
+    NodePorts,
+    NodeUnschedulable,
+)
+from scheduler.plugins.node_resources import BalancedAllocation, ImageLocality, NodeResourcesFit
 from scheduler.plugins.taints import TaintToleration
 from scheduler.plugins.topology_spread import PodTopologySpread
 from scheduler.plugins.volume_binding import VolumeBinding
 from scheduler.plugins.volume_limits import NodeVolumeLimits, VolumeRestrictions, VolumeZone
 from scheduler.pod_info import PodInfo
-from scheduler.storage import Storage
+from scheduler.storage import StorageCache
 
 #: Scores with their weights.
 Weighted = Sequence[tuple[Score, float]]
@@ -28,15 +34,15 @@ SCORES = {
     **{"InterPodAffinity": 2, "DynamicResources": 2, "NodeResourcesBalancedAllocation": 1, "ImageLocality": 1},
 }
 #: These only look at the pod and the Node.
-OF_NODES = frozenset({"NodeUnschedulable", "TaintToleration", "NodeAffinity"})
+NODE_ONLY_PLUGINS = frozenset({"NodeUnschedulable", "TaintToleration", "NodeAffinity"})
 #: These count pods in domains.
-_OF_DOMAINS = "PodTopologySpread", "InterPodAffinity"
+_TOPOLOGY_PLUGINS = "PodTopologySpread", "InterPodAffinity"
 #: These may change their verdict when pods leave a node. The end of a pod alone frees no device.
-_OF_PODS = "NodePorts", "NodeResourcesFit", "VolumeRestrictions", "NodeVolumeLimits"
+_POD_DEPENDENT_PLUGINS = "NodePorts", "NodeResourcesFit", "VolumeRestrictions", "NodeVolumeLimits"
 
 
 @dataclass(frozen=True, slots=True)
-class Choice:
+class ProfileConfig:
     """The settings of one profile in a KubeSchedulerConfiguration. The defaults are upstream's."""
 
     #: The names of the plugins that filter, in their order; None: all.
@@ -48,7 +54,7 @@ class Choice:
 
 
 #: By the `spec.schedulerName` of the pods that they are for.
-Choices = Mapping[str, Choice]
+ProfileConfigs = Mapping[str, ProfileConfig]
 
 
 class Profile:
@@ -64,10 +70,10 @@ class Profile:
         cache: Cache,
         labels_of: NamespaceLabels,
         volumes: VolumeBinding,
-        storage: Storage,
+        storage: StorageCache,
         devices: DynamicResources,
         selector_of: Callable[[PodInfo], LabelSelector] = lambda pod: LabelSelector(),
-        choice: Choice = Choice(),
+        choice: ProfileConfig = ProfileConfig(),
     ) -> None:
         """`selector_of`: see PodTopologySpread."""
         self.preempts, self.arguments = choice.preempts, defaultdict(dict, choice.arguments)
@@ -83,15 +89,17 @@ class Profile:
         known = {plugin.name: plugin for plugin in plugins}
         usual = [name for name, plugin in known.items() if hasattr(plugin, "filter")]
         names = usual if choice.filters is None else choice.filters
-        named = [NamedNodes()] if "NodeAffinity" in names else []
+        named = [NodeNamePreFilter()] if "NodeAffinity" in names else []
         self.filters: list[Filter] = [*named, *(known[name] for name in names if name in known)]
         self.fit = next((plugin for plugin in self.filters if isinstance(plugin, NodeResourcesFit)), None)
         self.scores: Weighted = [(known[name], weight) for name, weight in choice.scores.items()]
         alone = NodeResourcesFit, BalancedAllocation, VolumeBinding, DynamicResources
         self.relative_scores = [(plugin, weight) for plugin, weight in self.scores if not isinstance(plugin, alone)]
-        self.domain_filters = [plugin for plugin in self.filters if plugin.name in _OF_DOMAINS]
-        self.node_filters = [plugin for plugin in self.filters if plugin.name in _OF_PODS]
-        self.lasting_filters = [one for one in self.filters if one.name not in (*_OF_DOMAINS, *_OF_PODS)]
+        self.domain_filters = [plugin for plugin in self.filters if plugin.name in _TOPOLOGY_PLUGINS]
+        self.node_filters = [plugin for plugin in self.filters if plugin.name in _POD_DEPENDENT_PLUGINS]
+        self.lasting_filters = [
+            one for one in self.filters if one.name not in (*_TOPOLOGY_PLUGINS, *_POD_DEPENDENT_PLUGINS)
+        ]
 
     def joined(self, filter_and_score: Any, lasting: Filter) -> "Profile":
         """Returns a copy with the extenders' results for one pod. `lasting` is the part that preemption

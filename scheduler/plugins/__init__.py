@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from scheduler.arrays import Mask, Scores
-from scheduler.columns import NodeTable
+from scheduler.node_table import NodeTable
 from scheduler.pod_info import PodInfo
 
 MAX_SCORE = 100.0

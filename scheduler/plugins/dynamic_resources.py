@@ -7,13 +7,20 @@ from typing import TYPE_CHECKING
 from msgspec import json
 
 from component_base.lazy import lazily
-from kubeclient.agreements import devices
+from kubeclient.contracts import devices
 from scheduler.arrays import Mask, Scores, np
-from scheduler.columns import NodeTable
+from scheduler.devices.allocator import (
+    MAX_TRIES,
+    AllocationError,
+    Allocator,
+    SearchLimitError,
+    SelectedDevice,
+    allocation,
+)
 from scheduler.devices.extended import ExtendedClaim, extended_claim
-from scheduler.devices.pools import Offer, free_counters, offers
-from scheduler.devices.search import MAX_TRIES, Chosen, Impossible, Search, TooManyTries, allocation
-from scheduler.devices.state import DeviceState, Reservation, Searched
+from scheduler.devices.pools import CandidateDevice, free_counters, offers
+from scheduler.devices.state import CachedAllocations, DeviceState, Reservation
+from scheduler.node_table import NodeTable
 from scheduler.plugins import FilterResult, normalise
 from scheduler.pod_info import PodInfo
 from scheduler.selectors import selects_node
@@ -36,7 +43,7 @@ MAX_COST = 2_500_000
 MAX_SEARCHED = 8
 
 
-class Unusable(Exception):
+class UnusableClaimError(Exception):
     """The pod's ResourceClaims cannot be used on any node at present."""
 
 
@@ -46,7 +53,7 @@ class DynamicResources:
     def __init__(self, state: DeviceState) -> None:
         self._state = state
         #: What the last filtered pod would get, by node.
-        self._found: tuple[str, dict[str, list[list[Chosen]]]] = ("", {})
+        self._found: tuple[str, dict[str, list[list[SelectedDevice]]]] = ("", {})
         #: And the claim for its extended resources there.
         self._extended: Callable[[str], ExtendedClaim | None] = lambda node: None
 
@@ -61,20 +68,26 @@ class DynamicResources:
             return FilterResult()
         try:
             if resources and self._state.made_for(pod.uid) is not None:
-                raise Unusable("cannot schedule extended resource claim")  # it is from before: see `releasable`
+                raise UnusableClaimError(
+                    "cannot schedule extended resource claim"
+                )  # it is from before: see `releasable`
             claims = self._claims(pod)
             for claim in claims:
                 if claim.status.allocation is not None:
                     if not claim.can_be_reserved and not claim.is_reserved_for(pod.uid):
-                        raise Unusable("resourceclaim in use")
+                        raise UnusableClaimError("resourceclaim in use")
                     continue
                 if self._state.is_pending(claim):
-                    raise Unusable(f"resource claim {claim.metadata.key} is in the process of being allocated")
+                    raise UnusableClaimError(
+                        f"resource claim {claim.metadata.key} is in the process of being allocated"
+                    )
                 for request in claim.spec.devices.requests or ():
                     for name, wanted in request.choices:
                         if wanted.deviceClassName not in self._state.classes:
-                            raise Unusable(f"request {name}: device class {wanted.deviceClassName} does not exist")
-        except (Unusable, devices.NotCreatedYet) as reason:
+                            raise UnusableClaimError(
+                                f"request {name}: device class {wanted.deviceClassName} does not exist"
+                            )
+        except (UnusableClaimError, devices.ClaimNotCreatedError) as reason:
             return FilterResult(everywhere=str(reason))
         return self._search(pod, table, claims, resources)
 
@@ -93,7 +106,7 @@ class DynamicResources:
             {x: claim_for((x,)).body["spec"] for x in resources},
         )
         shape, searched = (table, table.generation, json.encode(specs)), self._state.searched
-        known = searched.pop(shape, None) or Searched(list(table.rows))
+        known = searched.pop(shape, None) or CachedAllocations(list(table.rows))
         classes, used, tries_left = self._state.classes, self._state.used, MAX_TRIES
         left = cache(partial(free_counters, used=used))
         budget = environment.Budget(MAX_COST)
@@ -106,17 +119,17 @@ class DynamicResources:
                 there = offers(self._state.pools(node), node, table.labels_of(row))
                 for offer in there[0]:
                     known.reached.setdefault(offer.id[:2], set()).add(node)
-                search = Search(unallocated, *there, used, partial(_selects, classes, {}, budget), left, tries_left)
+                search = Allocator(unallocated, *there, used, partial(_selects, classes, {}, budget), left, tries_left)
                 try:
                     if chosen := search.run():
                         known.found[node] = chosen
                     else:
                         rejection = INVALID if search.trouble.endswith("invalid") else TOO_FEW
-                except TooManyTries:
+                except SearchLimitError:
                     rejection = TOO_MANY
-                except errors.OutOfBudget:
+                except errors.OutOfBudgetError:
                     return FilterResult(everywhere="the selectors of devices cost too much")
-                except (errors.CelError, Impossible) as error:
+                except (errors.CelError, AllocationError) as error:
                     # People shall see it, though other nodes may have devices.
                     return FilterResult(everywhere=str(error))
                 tries_left = max(0, min(tries_left, search.tries_left))
@@ -172,13 +185,13 @@ class DynamicResources:
             return old
         try:
             claims = self._claims(pod)
-        except (Unusable, devices.NotCreatedYet):
+        except (UnusableClaimError, devices.ClaimNotCreatedError):
             return None
         own = (claim for claim in claims if not claim.has_users_besides(pod.uid))
         return next((claim for claim in own if not all(_reaches(claim, table, node) for node in table.rows)), None)
 
     def _claims(self, pod: PodInfo) -> list[devices.ResourceClaim]:
-        """Raises Unusable and NotCreatedYet."""
+        """Raises UnusableClaimError and ClaimNotCreatedError."""
         meta, found = pod.pod.metadata, []
         for wanted in pod.pod.spec.resourceClaims:
             name = devices.claim_name(wanted, pod.pod.status.resourceClaimStatuses)
@@ -186,13 +199,13 @@ class DynamicResources:
                 continue
             claim = self._state.claims.get(f"{meta.namespace}/{name}")
             if claim is None:
-                raise Unusable(f'resourceclaim "{name}" not found')
+                raise UnusableClaimError(f'resourceclaim "{name}" not found')
             if claim.metadata.deletionTimestamp is not None:
-                raise Unusable(f'resourceclaim "{name}" is being deleted')
+                raise UnusableClaimError(f'resourceclaim "{name}" is being deleted')
             owner = claim.metadata.controller
             if wanted.resourceClaimName is None and (owner is None or owner.uid != meta.uid):
                 which = f"ResourceClaim {claim.metadata.key}"
-                raise Unusable(f"{which} was not created for Pod {pod.key} (Pod is not owner)")
+                raise UnusableClaimError(f"{which} was not created for Pod {pod.key} (Pod is not owner)")
             found.append(claim)
         return found
 
@@ -203,7 +216,7 @@ def _selects(
     budget: environment.Budget | None,
     claim: devices.ResourceClaim,
     wanted: devices.DeviceSubRequest,
-    offer: Offer,
+    offer: CandidateDevice,
 ) -> bool:
     from kinds.resource.selectors import selects  # late, since it imports CEL
 
@@ -217,7 +230,7 @@ def _selects(
                 try:
                     if not selects(selector.cel.expression, *facts, budget):
                         return False
-                except errors.OutOfBudget:
+                except errors.OutOfBudgetError:
                     raise
                 except (errors.CelError, errors.CelCompileError) as error:  # newer apiservers know more expressions
                     step = "compile" if isinstance(error, errors.CelCompileError) else "runtime"
@@ -235,7 +248,7 @@ def _reaches(claim: devices.ResourceClaim, table: NodeTable, node: str) -> bool:
     return given is None or selects_node(given.nodeSelector, table, node)
 
 
-def _worth(claim: devices.ResourceClaim, chosen: Sequence[Chosen]) -> int:
+def _worth(claim: devices.ResourceClaim, chosen: Sequence[SelectedDevice]) -> int:
     used = {one.request for one in chosen}
     several = (request.choices for request in claim.spec.devices.requests or () if request.exactly is None)
     return sum(BEST_ALTERNATIVE - place for one in several for place, (name, _) in enumerate(one) if name in used)

@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 
 from kinds.podspec.node_matching import Taint, Toleration, tolerates
 from scheduler.arrays import Mask, Scores, np
-from scheduler.columns import NodeTable
+from scheduler.node_table import NodeTable
 from scheduler.plugins import FilterResult, normalise
 from scheduler.pod_info import PodInfo
 

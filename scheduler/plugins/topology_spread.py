@@ -15,13 +15,13 @@ from kubeclient.views import LabelSelector
 from scheduler import selectors
 from scheduler.arrays import Ints, Mask, Scores, np
 from scheduler.cache import Cache
-from scheduler.columns import NodeTable
+from scheduler.node_table import NodeTable
 from scheduler.plugins import FilterResult
-from scheduler.plugins.node_choice import NodeAffinity
-from scheduler.plugins.pods_near import by_domain, in_domains
+from scheduler.plugins.inter_pod_affinity import by_domain, in_domains
+from scheduler.plugins.node_constraints import NodeAffinity
 from scheduler.plugins.taints import TaintToleration
+from scheduler.pod_counts import PodQuery
 from scheduler.pod_info import PodInfo
-from scheduler.tallies import Question
 from scheduler.views import SpreadConstraint
 
 UNEVEN = "node(s) didn't match pod topology spread constraints"
@@ -130,7 +130,7 @@ class PodTopologySpread:
             return stays and selectors.matches(selector, meta.labels)
 
         key = ("spread", namespace, msgspec.json.encode(selector))
-        return self.cache.counts(Question(key, selectors.exact_labels(selector), matches))
+        return self.cache.counts(PodQuery(key, selectors.exact_labels(selector), matches))
 
 
 def _labelled(constraints: Sequence[SpreadConstraint], table: NodeTable) -> Mask:

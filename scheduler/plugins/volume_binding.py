@@ -13,13 +13,13 @@ from itertools import chain
 import msgspec
 
 from kinds.podspec.node_matching import NodeSelector, NodeSelectorTerm, Requirement
-from kubeclient.agreements import volumes
+from kubeclient.contracts import volumes
 from scheduler import selectors
 from scheduler.arrays import Mask, Scores, np
-from scheduler.columns import NodeTable
+from scheduler.node_table import NodeTable
 from scheduler.plugins import FilterResult
 from scheduler.pod_info import PodInfo
-from scheduler.storage import Binding, Storage
+from scheduler.storage import ClaimBinding, StorageCache
 
 NO_PROVISIONER = "kubernetes.io/no-provisioner"
 CONFLICT = "node(s) didn't match PersistentVolume's node affinity"
@@ -30,12 +30,12 @@ UNBOUND = "pod has unbound immediate PersistentVolumeClaims"
 
 
 @dataclass(frozen=True, slots=True)
-class Supply:
+class VolumeCandidates:
     """The existing PV or the dynamic provisioning available on each node for an unbound PVC of `size` bytes."""
 
-    claim: volumes.Claim
+    claim: volumes.PersistentVolumeClaim
     size: int
-    present: dict[int, volumes.Volume]
+    present: dict[int, volumes.PersistentVolume]
     #: Where it gets a present volume or a new one.
     served: Mask
     #: How much storage the provisioner has, where a volume of this size fits; None if it does not tell.
@@ -45,27 +45,27 @@ class Supply:
 class VolumeBinding:
     name = "VolumeBinding"
 
-    def __init__(self, storage: Storage) -> None:
+    def __init__(self, storage: StorageCache) -> None:
         self._storage = storage
         #: By claim: the write that is under way for another pod, and its node. Pods that share a claim follow it.
-        self._assumed: dict[str, tuple[Binding, str]] = {}
+        self._assumed: dict[str, tuple[ClaimBinding, str]] = {}
         self._taken: set[str] = set()  # the names of their volumes
         #: The last filtered pod and what it would get, for the rest of its decision.
-        self._filtered: tuple[PodInfo | None, list[Supply]] = None, []
+        self._filtered: tuple[PodInfo | None, list[VolumeCandidates]] = None, []
 
-    def assume(self, bindings: Iterable[Binding], node: str) -> None:
+    def assume(self, bindings: Iterable[ClaimBinding], node: str) -> None:
         """Reserves `bindings` in memory before they are written. Call `forget` once they are bound or have failed."""
         for one in bindings:
             if self._assumed.setdefault(one.claim.metadata.key, (one, node))[0] is one and one.volume is not None:
                 self._taken.add(one.volume.metadata.name)
 
-    def forget(self, bindings: Iterable[Binding]) -> None:
+    def forget(self, bindings: Iterable[ClaimBinding]) -> None:
         for one in bindings:
             if self._assumed.get(one.claim.metadata.key, (None, ""))[0] is one:
                 del self._assumed[one.claim.metadata.key]
                 self._taken.discard(one.volume.metadata.name if one.volume is not None else "")
 
-    def check(self, bindings: Iterable[Binding], table: NodeTable, node: str) -> None:
+    def check(self, bindings: Iterable[ClaimBinding], table: NodeTable, node: str) -> None:
         """Raises ValueError if a PVC was bound to a PV whose node affinity does not match the node."""
         for one in bindings:
             claim = self._storage.claims.get(one.claim.metadata.key)
@@ -78,10 +78,10 @@ class VolumeBinding:
         if not pod.claims:
             return FilterResult()
         result = FilterResult()
-        claims: list[volumes.Claim] = []
+        claims: list[volumes.PersistentVolumeClaim] = []
         for key in pod.claims:
             claim = self._storage.claims.get(key)
-            reason = _refusal(pod, key, claim)
+            reason = _rejection_reason(pod, key, claim)
             if claim is None or reason:
                 return FilterResult(everywhere=reason)
             claims.append(claim)
@@ -135,26 +135,30 @@ class VolumeBinding:
             scores[row] = int(sum(marks) / len(marks) + 0.5) if marks else 0
         return scores
 
-    def bindings(self, pod: PodInfo, table: NodeTable, node: str) -> list[Binding]:
+    def bindings(self, pod: PodInfo, table: NodeTable, node: str) -> list[ClaimBinding]:
         """Returns the bindings for the pod's unbound PVCs on `node`, which must have just passed the filter."""
         supplies, row = self._recalled(pod, table), table.rows[node]
         is_served = all(one.served[row] for one in supplies)
-        return [Binding(one.claim, one.present.get(row)) for one in supplies if is_served]
+        return [ClaimBinding(one.claim, one.present.get(row)) for one in supplies if is_served]
 
-    def _recalled(self, pod: PodInfo, table: NodeTable) -> list[Supply]:
+    def _recalled(self, pod: PodInfo, table: NodeTable) -> list[VolumeCandidates]:
         return self._filtered[1] if self._filtered[0] is pod else self._supplies(pod, table)
 
-    def _supplies(self, pod: PodInfo, table: NodeTable) -> list[Supply]:
+    def _supplies(self, pod: PodInfo, table: NodeTable) -> list[VolumeCandidates]:
         """For the claims that are not bound. The smallest one chooses first."""
         claims = [claim for claim in map(self._storage.claims.get, pod.claims) if claim and not claim.is_bound]
-        found: list[Supply] = []
+        found: list[VolumeCandidates] = []
         for claim in sorted(claims, key=lambda one: volumes.storage(one.spec.resources.requests)):
             offered, made = self._sources(claim, table)
             present, size = _first_reached(offered, found, table), volumes.storage(claim.spec.resources.requests)
-            found.append(Supply(claim, size, present, made | table.mask(present), self._free(claim, size, table)))
+            found.append(
+                VolumeCandidates(claim, size, present, made | table.mask(present), self._free(claim, size, table))
+            )
         return found
 
-    def _sources(self, claim: volumes.Claim, table: NodeTable) -> tuple[list[volumes.Volume], Mask]:
+    def _sources(
+        self, claim: volumes.PersistentVolumeClaim, table: NodeTable
+    ) -> tuple[list[volumes.PersistentVolume], Mask]:
         """The volumes that the claim may get, the best first, and the nodes for which a new one may be made."""
         assumed, node = self._assumed.get(claim.metadata.key, (None, ""))
         if assumed is not None and assumed.volume is not None:
@@ -168,7 +172,7 @@ class VolumeBinding:
         # With a volume that is reserved for it, the claim gets no other one.
         return [one for one in fitting if one.spec.claimRef] or sorted(fitting, key=volumes.preference), made
 
-    def _free(self, claim: volumes.Claim, size: int, table: NodeTable) -> dict[int, int] | None:
+    def _free(self, claim: volumes.PersistentVolumeClaim, size: int, table: NodeTable) -> dict[int, int] | None:
         found = self._storage.classes.get(claim.class_name)
         if found is None or (capacities := self._storage.capacities(found)) is None:
             return None
@@ -179,9 +183,11 @@ class VolumeBinding:
         return free
 
 
-def _first_reached(offered: list[volumes.Volume], earlier: list[Supply], table: NodeTable) -> dict[int, volumes.Volume]:
+def _first_reached(
+    offered: list[volumes.PersistentVolume], earlier: list[VolumeCandidates], table: NodeTable
+) -> dict[int, volumes.PersistentVolume]:
     """By row the first volume that the node reaches, and that no `earlier` claim of the pod gets there."""
-    found: dict[int, volumes.Volume] = {}
+    found: dict[int, volumes.PersistentVolume] = {}
     seen: Counter[bytes] = Counter()
     for volume in offered:
         reach = msgspec.json.encode(required := _required(volume))
@@ -203,7 +209,7 @@ def _provisioned(found: volumes.StorageClass | None, table: NodeTable) -> Mask:
     return selectors.selector_mask(NodeSelector(list(map(NodeSelectorTerm, terms))) if terms else None, table)
 
 
-def _refusal(pod: PodInfo, key: str, claim: volumes.Claim | None) -> str:
+def _rejection_reason(pod: PodInfo, key: str, claim: volumes.PersistentVolumeClaim | None) -> str:
     """Why the pod may not use the claim, however it is bound; "" if it may."""
     name = key.partition("/")[2]
     if claim is None and key in pod.own_claims:
@@ -220,5 +226,5 @@ def _refusal(pod: PodInfo, key: str, claim: volumes.Claim | None) -> str:
     return ""
 
 
-def _required(volume: volumes.Volume) -> NodeSelector | None:
+def _required(volume: volumes.PersistentVolume) -> NodeSelector | None:
     return volume.spec.nodeAffinity.required if volume.spec.nodeAffinity is not None else None

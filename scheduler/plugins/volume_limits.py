@@ -9,10 +9,10 @@ from kinds.podspec.node_matching import NodeSelector, NodeSelectorTerm, Requirem
 from scheduler import selectors
 from scheduler.arrays import np
 from scheduler.cache import Cache
-from scheduler.columns import NodeTable
+from scheduler.node_table import NodeTable
 from scheduler.plugins import FilterResult
 from scheduler.pod_info import PodInfo
-from scheduler.storage import Storage
+from scheduler.storage import StorageCache
 
 IN_USE = (
     "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode already in-use by another pod"
@@ -23,7 +23,7 @@ TOO_MANY = "node(s) exceed max volume count"
 class VolumeRestrictions:
     name = "VolumeRestrictions"
 
-    def __init__(self, cache: Cache, storage: Storage) -> None:
+    def __init__(self, cache: Cache, storage: StorageCache) -> None:
         self._cache = cache
         self._storage = storage
 
@@ -37,7 +37,7 @@ class VolumeRestrictions:
 class NodeVolumeLimits:
     name = "NodeVolumeLimits"
 
-    def __init__(self, cache: Cache, storage: Storage) -> None:
+    def __init__(self, cache: Cache, storage: StorageCache) -> None:
         self._cache = cache
         self._storage = storage
 
@@ -99,7 +99,7 @@ LABELS = {f"{_OLD}/zone": ZONE, f"{_OLD}/region": REGION, ZONE: ZONE, REGION: RE
 class VolumeZone:
     name = "VolumeZone"
 
-    def __init__(self, storage: Storage) -> None:
+    def __init__(self, storage: StorageCache) -> None:
         self._storage = storage
 
     def filter(self, pod: PodInfo, table: NodeTable) -> FilterResult:

@@ -11,8 +11,8 @@ import msgspec
 
 from apimachinery import Obj
 from component_base.clock import SystemClock
-from kubeclient.agreements.routes import GATEWAY_CONTROLLER, INGRESS_CONTROLLER
-from kubeclient.agreements.volumes import CLASSES as STORAGE_CLASSES
+from kubeclient.contracts.routes import GATEWAY_CONTROLLER, INGRESS_CONTROLLER
+from kubeclient.contracts.volumes import CLASSES as STORAGE_CLASSES
 from kubeclient.rest import RestClient
 from skiff.cluster.addons import bootstrap_objects, gateway_api
 from skiff.cluster.addons.manifests import INGRESS_CLASSES

@@ -12,7 +12,7 @@ import msgspec
 from apimachinery import timestamps
 from component_base.clock import SystemClock
 from component_base.durability import make_directories
-from component_base.shared_trees import disk_usage
+from component_base.safe_paths import disk_usage
 from kubeclient.kubeconfig import KubeConfigError
 from skiff.cluster import workflow
 from skiff.cluster.backup import archive, catalog, datastore, journal, retention, schedules, worker_passwords

@@ -10,7 +10,7 @@ from click.core import ParameterSource
 from apimachinery import timestamps
 from component_base.clock import SystemClock
 from component_base.pki import CA_DAYS
-from kubeclient.agreements.revocations import ADMIN, SUPER_ADMIN
+from kubeclient.contracts.revocations import ADMIN, SUPER_ADMIN
 from kubeclient.rest import RestClient
 from skiff.cluster.config import user_kubeconfig
 from skiff.cluster.config.settings import SettingsError

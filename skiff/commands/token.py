@@ -18,7 +18,7 @@ from component_base.flags import parse_strings
 from component_base.pki import spki_hash
 from component_base.rng import system_rng
 from kinds.parts import ages
-from kubeclient.agreements.bootstrap_tokens import PREFIX, SECRET_TYPE, BootstrapToken, node_group
+from kubeclient.contracts.bootstrap_tokens import PREFIX, SECRET_TYPE, BootstrapToken, node_group
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.rest import RestClient
 from skiff.cluster import workflow

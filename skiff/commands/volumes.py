@@ -11,9 +11,9 @@ from apimachinery import Obj, timestamps
 from apimachinery.errors import tolerate
 from apimachinery.names import dns1123_label, dns1123_subdomain
 from component_base.clock import SystemClock
-from component_base.shared_trees import disk_usage
-from kubeclient.agreements.node_folders import PROVISIONER
-from kubeclient.agreements.volumes import PROVISIONED_BY, VOLUMES
+from component_base.safe_paths import disk_usage
+from kubeclient.contracts.local_path_volumes import PROVISIONER
+from kubeclient.contracts.volumes import PROVISIONED_BY, VOLUMES
 from kubeclient.rest import RestClient
 from kubelet.volumes.standard import DELETED, ClaimRecord, StandardVolumes, TrashEntry
 from skiff.cluster import workflow

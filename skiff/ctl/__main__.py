@@ -10,7 +10,7 @@ from pathlib import Path
 
 import click
 
-from skiff.ctl.words import CommandEntry, CommandGroup
+from skiff.ctl.command_line import CommandEntry, CommandGroup
 from skiff.pipes import accept_lost_readers
 
 TRACE = "SKIFFCTL_TRACE"
@@ -65,9 +65,9 @@ def run(arguments: list[str]) -> int:
             click.echo(f"See '{error.ctx.command_path} --help' for usage.", err=True)
         return 1
     except Exception as error:
-        from skiff.ctl.failures import Said, lines
+        from skiff.ctl.failures import AlreadyReportedError, lines
 
-        code, cause = (error.code, error.__cause__) if isinstance(error, Said) else (1, error)
+        code, cause = (error.code, error.__cause__) if isinstance(error, AlreadyReportedError) else (1, error)
         if cause is None:
             return code
         if os.environ.get(TRACE):

@@ -69,7 +69,7 @@ def sentence(words: str, about: Mapping[str, str]) -> str:
     return re.sub(r"^\w+: ", "", words)
 
 
-def near(word: str, known: Iterable[str]) -> str:
+def suggest_names(word: str, known: Iterable[str]) -> str:
     """Returns a clause that suggests existing names for an unknown name, or ""."""
     names = sorted(set(known) - {""})
     found = difflib.get_close_matches(word, names, 1) or names[:3]
@@ -88,7 +88,7 @@ def needs(obj: Obj) -> list[tuple[str, str]]:
     return [(type_, one["name"]) for type_, one in whole if one.get("namespace") in (None, place)]
 
 
-def complaints(obj: Obj) -> list[str]:
+def status_problems(obj: Obj) -> list[str]:
     """Returns the problems evident from an object's own spec and status conditions."""
     spec, status = obj.get("spec") or {}, obj.get("status") or {}
     found = [f"spec.{field}" for field in ("suspend", "paused", "unschedulable") if spec.get(field)]
@@ -115,25 +115,27 @@ def lost_node(volume: Obj, nodes: Sequence[Obj]) -> str:
     return "" if fits else f"the volume's node {hosts[0]} is gone"
 
 
-def unserved(ingress: Obj, service: Obj) -> str:
+def missing_service_port(ingress: Obj, service: Obj) -> str:
     """Returns a message if an Ingress refers to a port that the Service lacks, otherwise ""."""
     name = service["metadata"]["name"]
     known = [str(one[key]) for one in service["spec"].get("ports") or () for key in ("name", "port") if key in one]
     wanted = [str(*one["port"].values()) for one in find(".spec..service", ingress) if one["name"] == name]
-    return next((f"service {name} has no port {port}{near(port, known)}" for port in wanted if port not in known), "")
+    return next(
+        (f"service {name} has no port {port}{suggest_names(port, known)}" for port in wanted if port not in known), ""
+    )
 
 
-def unreached(service: Obj, pods: Sequence[Obj]) -> str:
+def selector_mismatch(service: Obj, pods: Sequence[Obj]) -> str:
     """Returns a message if no pod has a Service's selector label or named targetPort, otherwise ""."""
     for key, value in service["spec"]["selector"].items():
         known = [(pod["metadata"].get("labels") or {}).get(key, "") for pod in pods]
         if value not in known:
-            return f"no pod has the label {key}={value}, which the Service selects{near(value, known)}"
+            return f"no pod has the label {key}={value}, which the Service selects{suggest_names(value, known)}"
     parts = (".spec.containers[*]", _SIDECARS)
     names = [name for pod in pods for part in parts for name in find(f"{part}.ports[*].name", pod)]
     for port in service["spec"].get("ports") or ():
         if isinstance(wanted := port.get("targetPort"), str) and wanted not in names:
-            return f"no container behind the Service has a port with the name {wanted}{near(wanted, names)}"
+            return f"no container behind the Service has a port with the name {wanted}{suggest_names(wanted, names)}"
     return ""
 
 
@@ -156,7 +158,7 @@ def about(pod: Obj, container: str = "") -> dict[str, str]:
     }
 
 
-def troubles(pod: Obj, warnings: Sequence[Obj], now: float) -> list[tuple[str, str]]:
+def pod_problems(pod: Obj, warnings: Sequence[Obj], now: float) -> list[tuple[str, str]]:
     """Returns (message, container) for each problem in a scheduled pod's status and events; empty if it is healthy."""
     status, found, has_run = pod.get("status") or {}, [], False
     first, sidecars = find(".spec.initContainers[*].name", pod), find(f"{_SIDECARS}.name", pod)
@@ -207,7 +209,7 @@ def requested(pods: Iterable[Obj]) -> Amounts:
     return found
 
 
-def unplaced(pod: Obj, words: str, nodes: Sequence[Obj], taken: Amounts) -> str:
+def unschedulable_reason(pod: Obj, words: str, nodes: Sequence[Obj], taken: Amounts) -> str:
     """Explains why a pod is unschedulable, given other pods' resource requests. Falls back to the
     scheduler's message.
     """
@@ -215,7 +217,7 @@ def unplaced(pod: Obj, words: str, nodes: Sequence[Obj], taken: Amounts) -> str:
     for key, value in selector.items():
         known = [(node["metadata"].get("labels") or {}).get(key, "") for node in nodes]
         if value not in known:
-            return f"no label {key}={value}{near(value, known)}"
+            return f"no label {key}={value}{suggest_names(value, known)}"
     required = find(".spec.affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms", pod)
     terms = msgspec.convert(required[0], list[NodeSelectorTerm]) if required else None
     named = {one["metadata"]["name"]: one for one in nodes}

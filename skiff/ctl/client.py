@@ -8,8 +8,8 @@ import click
 
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
+from kubeclient.exec_credentials import ExecAuthClient
 from kubeclient.kubeconfig import KubeConfig
-from kubeclient.login import UserClient
 from kubeclient.rest import RestResponse
 from skiff.ctl.session import Flags, seconds
 
@@ -17,7 +17,7 @@ _WARNING = re.compile(r'299 \S+ "((?:[^"\\]|\\.)*)"')
 SHOW_REQUESTS = 6
 
 
-class Client(UserClient):
+class Client(ExecAuthClient):
     def __init__(self, config: KubeConfig, flags: Flags, clock: Clock) -> None:
         super().__init__(config, user_agent="skiffctl/0.1", clock=clock)
         self._flags = flags

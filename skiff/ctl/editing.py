@@ -10,16 +10,16 @@ import click
 import httpx
 
 from apimachinery import Obj
-from apimachinery.alike import same
+from apimachinery.content_cache import same
 from apimachinery.errors import StatusError
-from skiff.ctl.failures import Failure, lines
+from skiff.ctl.failures import CommandError, lines
 from skiff.ctl.manifests import documents
 from skiff.ctl.printing.documents import to_yaml
 
 _HEAD = "# Lines that begin with # are left out, and an empty file changes nothing. An error opens the file again.\n#\n"
 
 
-async def edited(before: Obj, use: Callable[[Obj], Awaitable[Any]]) -> None:
+async def edit_object(before: Obj, use: Callable[[Obj], Awaitable[Any]]) -> None:
     """Opens an object in $EDITOR and passes the result to `use`. If that fails, the editor reopens with the error above
     the text.
     """
@@ -31,7 +31,7 @@ async def edited(before: Obj, use: Callable[[Obj], Awaitable[Any]]) -> None:
         is_given_up, text = remark and body == text, body
         try:
             if is_given_up:
-                raise Failure("Edit cancelled, no valid changes were saved.")
+                raise CommandError("Edit cancelled, no valid changes were saved.")
             after = next(iter(documents(body, "the edited file")), None)
             if after is None or same(after, before):
                 why = "saved file was empty" if after is None else "no changes made"
@@ -39,7 +39,7 @@ async def edited(before: Obj, use: Callable[[Obj], Awaitable[Any]]) -> None:
                 return
             await use(after)
             return
-        except (StatusError, Failure, httpx.TransportError) as error:
+        except (StatusError, CommandError, httpx.TransportError) as error:
             remark = "\n".join(lines(error) or ())
             if is_given_up or not (sys.stdin.isatty() and sys.stdout.isatty()):
                 with NamedTemporaryFile("w", prefix="skiffctl-edit-", suffix=".yaml", delete=False) as copy:

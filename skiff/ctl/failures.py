@@ -4,15 +4,15 @@ import click
 import httpx
 
 from apimachinery.errors import StatusError
-from kubeclient.catalog import UnknownResource
 from kubeclient.kubeconfig import KubeConfigError
+from kubeclient.rest_mapper import UnknownResourceError
 
 
-class Failure(Exception):
+class CommandError(Exception):
     """A client-side error, printed as `error: …`."""
 
 
-class Said(Exception):
+class AlreadyReportedError(Exception):
     """Exits with `code` after a command has printed its errors. Only a chained cause is still printed."""
 
     def __init__(self, code: int = 1) -> None:
@@ -20,23 +20,23 @@ class Said(Exception):
         self.code = code
 
 
-class Failures:
+class ErrorCollector:
     """Collects per-object errors so that a command continues with the next object.
 
     `with session.failures:` prints and suppresses an error; `with failures.at(place):` also names the manifest. After
-    the command, `end` raises `Said` if there was any.
+    the command, `end` raises `AlreadyReportedError` if there was any.
     """
 
     met, place = False, ""
 
-    def at(self, place: str) -> "Failures":
+    def at(self, place: str) -> "ErrorCollector":
         self.place = place
         return self
 
     def __enter__(self) -> None: ...
 
     def __exit__(self, _: object, error: BaseException | None, __: object) -> bool:
-        told = isinstance(error, StatusError | Failure | UnknownResource) and self.tell(error)
+        told = isinstance(error, StatusError | CommandError | UnknownResourceError) and self.tell(error)
         self.place = ""
         return told
 
@@ -50,7 +50,7 @@ class Failures:
 
     def end(self) -> None:
         if self.met:
-            raise Said
+            raise AlreadyReportedError
 
 
 def lines(error: BaseException) -> list[str] | None:
@@ -66,7 +66,7 @@ def _lines(error: BaseException) -> list[str] | None:
         return lines(error.exceptions[0])
     if isinstance(error, StatusError):
         return status_lines(error)
-    if isinstance(error, Said):
+    if isinstance(error, AlreadyReportedError):
         return []
     if isinstance(error, click.ClickException):
         return [f"error: {error.format_message()}"]
@@ -74,7 +74,7 @@ def _lines(error: BaseException) -> list[str] | None:
         return [transport_line(error)]
     if isinstance(error, TimeoutError):
         return ["error: timed out waiting for the condition"]
-    if isinstance(error, Failure | KubeConfigError | UnknownResource | OSError | ValueError):
+    if isinstance(error, CommandError | KubeConfigError | UnknownResourceError | OSError | ValueError):
         return [f"error: {error}"]
     return None
 

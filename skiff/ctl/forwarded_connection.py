@@ -15,9 +15,9 @@ from serving.byte_streams import Connection
 from serving.streaming.pipes import PIECE, write
 from serving.streaming.port_forward import HALF_CLOSE, TUNNEL_PROTOCOL
 from serving.streaming.spdy_client import ClientSession
-from skiff.ctl.failures import Failure
+from skiff.ctl.failures import CommandError
 from skiff.ctl.session import Session
-from skiff.ctl.streams import STDIN, V4, frame, opened, parse
+from skiff.ctl.streams import STDIN, V4, frame, open_websocket, parse
 
 #: Channels cannot tell the pod that the client has finished sending. The pod may then be silent for this long.
 IDLE_SECONDS = 30.0
@@ -26,9 +26,9 @@ IDLE_SECONDS = 30.0
 async def forward_connection(session: Session, path: str, port: int, local: Connection) -> None:
     """Forwards a local connection to a pod's port until it closes. `path` is the pod's `portforward` subresource.
 
-    Raises `Failure`, StatusError or KubeConfigError on an abnormal end. The caller closes `local`.
+    Raises `CommandError`, StatusError or KubeConfigError on an abnormal end. The caller closes `local`.
     """
-    async with opened(session, f"{path}?ports={port}", Subprotocol(TUNNEL_PROTOCOL), V4) as socket:
+    async with open_websocket(session, f"{path}?ports={port}", Subprotocol(TUNNEL_PROTOCOL), V4) as socket:
         if socket.subprotocol == TUNNEL_PROTOCOL:
             await _over_spdy(socket, port, *local)
         else:
@@ -52,7 +52,7 @@ class _Tunnel:
         try:
             await self._socket.send(data)
         except ConnectionClosed as error:
-            raise Failure("lost connection to pod") from error
+            raise CommandError("lost connection to pod") from error
 
     async def close(self) -> None:
         await self._socket.close()
@@ -74,9 +74,9 @@ async def _over_spdy(
 
     async def check_errors() -> None:
         if message := await errors.read():
-            raise Failure(message.decode(errors="replace"))
+            raise CommandError(message.decode(errors="replace"))
         if not errors.is_complete and not errors.was_reset.is_set():
-            raise Failure("lost connection to pod")
+            raise CommandError("lost connection to pod")
 
     async with side_tasks() as start:
         start(session.run())
@@ -85,7 +85,7 @@ async def _over_spdy(
         while chunk := await data.read():
             await write(writer, chunk)
         if not data.is_complete:
-            raise Failure("lost connection to pod")
+            raise CommandError("lost connection to pod")
         if not outcome.done():
             writer.write_eof()
         await outcome
@@ -109,11 +109,13 @@ async def _over_channels(socket: ClientConnection, reader: asyncio.StreamReader,
                 return
             except TimeoutError:
                 if was_uploaded:
-                    raise Failure(f"the pod was silent for {IDLE_SECONDS:g} s after the client's last byte") from None
+                    raise CommandError(
+                        f"the pod was silent for {IDLE_SECONDS:g} s after the client's last byte"
+                    ) from None
                 continue
             if channel not in begun:  # the first message of each channel repeats the port
                 begun.add(channel)
             elif channel != STDIN:
-                raise Failure(data.decode(errors="replace"))
+                raise CommandError(data.decode(errors="replace"))
             else:
                 await write(writer, data)

@@ -14,7 +14,7 @@ from typing import Any
 import click
 import httpx
 
-from skiff.ctl.failures import Failure, Failures
+from skiff.ctl.failures import CommandError, ErrorCollector
 
 _SUFFIXES = (".json", ".yaml", ".yml")
 _BEFORE_OBJECT = re.compile(r"\s*(?=\{)")
@@ -25,13 +25,13 @@ def load(
     recursive: bool = False,
     kustomize: str = "",
     selector: str = "",
-    failures: Failures | None = None,
+    failures: ErrorCollector | None = None,
     may_be_none: bool = False,
 ) -> list[tuple[str, dict[str, Any]]]:
     """Loads the manifests that match a label selector, as (source location, object) pairs.
 
-    Raises `Failure` if there are none or a document is not an object. With `failures`, bad documents are reported there
-    and the rest is read.
+    Raises `CommandError` if there are none or a document is not an object. With `failures`, bad documents are reported
+    there and the rest is read.
     """
     tolerant: Any = failures or nullcontext()
     found: list[tuple[str, dict[str, Any]]] = []
@@ -50,7 +50,7 @@ def load(
         wanted = parse_labels(selector)
         found = [one for one in found if wanted.matches((one[1].get("metadata") or {}).get("labels"))]
     if not found and not may_be_none and not (failures and failures.met):
-        raise Failure("no objects passed to " + (click.get_current_context().info_name or "this command"))
+        raise CommandError("no objects passed to " + (click.get_current_context().info_name or "this command"))
     return found
 
 
@@ -59,9 +59,9 @@ def _kustomized(folder: str) -> str:
         if shutil.which(program[0]):
             built = subprocess.run([*program, "--", folder], capture_output=True, text=True, check=False)
             if built.returncode:
-                raise Failure(built.stderr.strip())
+                raise CommandError(built.stderr.strip())
             return built.stdout
-    raise Failure("-k needs the program kustomize or kubectl; install one of them")
+    raise CommandError("-k needs the program kustomize or kubectl; install one of them")
 
 
 def _texts(name: str, recursive: bool) -> Iterator[tuple[str, str]]:
@@ -70,10 +70,10 @@ def _texts(name: str, recursive: bool) -> Iterator[tuple[str, str]]:
     elif name.startswith(("http://", "https://")):
         response = httpx.get(name, follow_redirects=True)
         if response.status_code != 200:
-            raise Failure(f'unable to read URL "{name}", server reported {response.status_code}')
+            raise CommandError(f'unable to read URL "{name}", server reported {response.status_code}')
         yield name, response.text
     elif not (path := Path(name)).exists():
-        raise Failure(f'the path "{name}" does not exist')
+        raise CommandError(f'the path "{name}" does not exist')
     elif not path.is_dir():
         yield name, path.read_text()
     else:
@@ -91,26 +91,26 @@ def documents(text: str, source: str) -> list[Any]:
     if not text[start:].strip():
         return found
     from apimachinery.schema import yaml_body
-    from apimachinery.schema.json_body import SyntaxProblem
+    from apimachinery.schema.json_body import BodySyntaxError
 
     for part in yaml_body.split(text[start:]):
         start = text.index(part, start)
         try:
             found.append(yaml_body.parse(part.encode())[0])
-        except SyntaxProblem as error:
+        except BodySyntaxError as error:
             message = str(error)
             if line := re.search(r"line (\d+)", message):  # of the document; people need that of the file
                 message = message.replace(line[0], "line " + str(int(line[1]) + text.count("\n", 0, start)), 1)
-            raise Failure(f"error parsing {source}: {message}") from None
+            raise CommandError(f"error parsing {source}: {message}") from None
     return found
 
 
 def items(document: Any, source: str) -> list[dict[str, Any]]:
     if not isinstance(document, dict):
-        raise Failure(f"error parsing {source}: a document is no object")
+        raise CommandError(f"error parsing {source}: a document is no object")
     if str(document.get("kind", "")).endswith("List") and isinstance(document.get("items"), list):
         return [one for item in document["items"] for one in items(item, source)]
     for key in ("apiVersion", "kind"):
         if not document.get(key):
-            raise Failure(f'error validating "{source}": error validating data: {key} not set')
+            raise CommandError(f'error validating "{source}": error validating data: {key} not set')
     return [document]

@@ -10,8 +10,8 @@ from typing import Any
 import click
 from click import Argument, Option
 
+from skiff.ctl.command_line import Command, CommandEntry, CommandGroup
 from skiff.ctl.printing.formats import FORMATS, printer
-from skiff.ctl.words import Command, CommandEntry, CommandGroup
 
 
 def _how(ctx: click.Context, option: click.Parameter, value: Any) -> None:
@@ -27,7 +27,7 @@ def _format(ctx: click.Context, option: click.Parameter, value: str) -> str:
     return value
 
 
-def commas(ctx: click.Context, option: click.Parameter, words: tuple[str, ...]) -> list[str]:
+def split_commas(ctx: click.Context, option: click.Parameter, words: tuple[str, ...]) -> list[str]:
     """Splits comma-separated option values, as in `-f a.yaml,b.yaml`; a click callback."""
     return [one for word in words for one in word.split(",") if one]
 
@@ -63,7 +63,10 @@ _SHARED: dict[str, tuple[click.Parameter, ...]] = {
     "words": (Argument(["words"], nargs=-1, shell_complete=names(), metavar="TYPE[,TYPE] [NAME…] | TYPE/NAME…"),),
     "files": (
         Option(
-            ["-f", "--filename"], multiple=True, callback=commas, help="File, folder, URL, or - for standard input."
+            ["-f", "--filename"],
+            multiple=True,
+            callback=split_commas,
+            help="File, folder, URL, or - for standard input.",
         ),
         Option(["-k", "--kustomize"], default="", help="A folder for kustomize, which must be installed."),
         Option(["-R", "--recursive"], is_flag=True, help="Folders within folders too."),
@@ -114,12 +117,12 @@ _SHARED: dict[str, tuple[click.Parameter, ...]] = {
     ),
     "data": (
         Option(["--from-literal"], multiple=True, help="KEY=VALUE."),
-        Option(["--from-file"], multiple=True, callback=commas, help="[KEY=]FILE, or a folder of files."),
-        Option(["--from-env-file"], multiple=True, callback=commas, help="File of KEY=VALUE lines."),
+        Option(["--from-file"], multiple=True, callback=split_commas, help="[KEY=]FILE, or a folder of files."),
+        Option(["--from-env-file"], multiple=True, callback=split_commas, help="File of KEY=VALUE lines."),
     ),
 }
 #: What all commands that make one object have.
-MAKING = "output dry-run manager validate save-config"
+CREATE_OPTIONS = "output dry-run manager validate save-config"
 
 
 def _params(function: Callable[..., Any], names: str) -> list[click.Parameter]:

@@ -6,20 +6,20 @@ import click
 
 from apimachinery.conditions import is_true
 from apimachinery.selectors import from_label_selector
-from skiff.ctl.failures import Failure
+from skiff.ctl.failures import CommandError
 from skiff.ctl.session import Session
-from skiff.ctl.targets import ObjectTarget, listed, of_type, parse
+from skiff.ctl.targets import ObjectTarget, list_objects, of_type, parse
 
 DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"
 _LISTS = ("containers", "initContainers", "ephemeralContainers")
 
 
 def selector_of(obj: dict[str, Any]) -> str:
-    """The selector for the pods of a workload or a service. Raises Failure if it has none."""
+    """The selector for the pods of a workload or a service. Raises CommandError if it has none."""
     spec = obj.get("spec") or {}
     found = spec.get("selector")
     if not found:
-        raise Failure(
+        raise CommandError(
             f"cannot tell which pods belong to {obj.get('kind')} {obj['metadata']['name']}: it has no selector"
         )
     if "matchLabels" not in found and "matchExpressions" not in found:
@@ -30,23 +30,23 @@ def selector_of(obj: dict[str, Any]) -> str:
 async def pods_of(session: Session, target: ObjectTarget) -> list[dict[str, Any]]:
     """The pod itself, or the pods of a workload or service, best first."""
     if target.type.plural == "pods":
-        return await listed(session, target)
+        return await list_objects(session, target)
     obj = await session.client.get(target.path)
     if obj["kind"] == "CronJob":
-        raise Failure("a CronJob has no pods of its own: name one of its jobs")
-    found = await listed(session, await of_type(session, "pods", target.namespace), selector_of(obj))
+        raise CommandError("a CronJob has no pods of its own: name one of its jobs")
+    found = await list_objects(session, await of_type(session, "pods", target.namespace), selector_of(obj))
     found.sort(key=lambda pod: ("deletionTimestamp" in pod["metadata"], pod["metadata"]["creationTimestamp"]))
     return sorted(found, key=lambda pod: (pod["status"].get("phase") != "Running", not is_true(pod, "Ready")))
 
 
 async def pod_named(session: Session, word: str) -> dict[str, Any]:
-    """The pod called `NAME`, or the best pod of `TYPE/NAME`. Raises Failure if there is none."""
+    """The pod called `NAME`, or the best pod of `TYPE/NAME`. Raises CommandError if there is none."""
     if word and "/" not in word:
         return await session.client.get(f"/api/v1/namespaces/{session.namespace}/pods/{word}")
     target = parse([word], await session.catalog(), session.namespace)[0]
     found = await pods_of(session, target)
     if not found:
-        raise Failure(f"timed out waiting for the condition: {target} has no pods")
+        raise CommandError(f"timed out waiting for the condition: {target} has no pods")
     return found[0]
 
 
@@ -58,11 +58,11 @@ def containers(pod: dict[str, Any]) -> dict[str, dict[str, Any]]:
 
 
 def container_named(pod: dict[str, Any], name: str, quiet: bool = False) -> str:
-    """The requested container. Says which one it is if there was a choice. Raises Failure."""
+    """The requested container. Says which one it is if there was a choice. Raises CommandError."""
     spec = pod.get("spec") or {}
     if name:
         if name not in containers(pod):
-            raise Failure(f"container {name} not found in pod {pod['metadata']['name']}")
+            raise CommandError(f"container {name} not found in pod {pod['metadata']['name']}")
         return name
     usual = [container["name"] for container in spec.get("containers") or ()]
     chosen = (pod["metadata"].get("annotations") or {}).get(DEFAULT_CONTAINER)

@@ -14,10 +14,10 @@ from component_base.durations import parse_duration
 from component_base.http_proxies import from_environment
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from skiff.cluster.config import user_kubeconfig
-from skiff.ctl.failures import Failures
+from skiff.ctl.failures import ErrorCollector
 
 if TYPE_CHECKING:
-    from kubeclient.catalog import Catalog
+    from kubeclient.rest_mapper import RESTMapper
     from skiff.ctl.client import Client
 
 _FILES = ("certificate-authority", "client-certificate", "client-key", "tokenFile")
@@ -105,8 +105,8 @@ class Session:
     def __init__(self, flags: Flags) -> None:
         self.flags = flags
         self.clock = SystemClock()
-        self.failures = Failures()
-        self._catalog: Catalog | None = None
+        self.failures = ErrorCollector()
+        self._catalog: RESTMapper | None = None
 
     @cached_property
     def config(self) -> KubeConfig:
@@ -143,9 +143,9 @@ class Session:
             document["contexts"] = [{"name": "chosen by flags", "context": entry}]
             flags = replace(flags, context="chosen by flags")
 
-        from kubeclient import login
+        from kubeclient import exec_credentials
 
-        return KubeConfig.of(document, path, flags.context, login.ask)
+        return KubeConfig.of(document, path, flags.context, exec_credentials.run_exec_plugin)
 
     @property
     def namespace(self) -> str:
@@ -157,10 +157,10 @@ class Session:
 
         return Client(self.config, self.flags, self.clock)
 
-    async def catalog(self, anew: bool = False) -> "Catalog":
+    async def catalog(self, anew: bool = False) -> "RESTMapper":
         if self._catalog is None or anew:
-            from kubeclient.catalog import catalog
             from kubeclient.discovery import documents
+            from kubeclient.rest_mapper import catalog
 
             self._catalog = catalog(await documents(self.client))
         return self._catalog

@@ -25,8 +25,8 @@ from websockets.typing import Subprotocol
 
 from apimachinery import Obj
 from component_base.task_groups import side_tasks
-from kubeclient.rest import refusal
-from skiff.ctl.failures import Failure
+from kubeclient.rest import error_from_response
+from skiff.ctl.failures import CommandError
 from skiff.ctl.session import Session
 
 STDIN, STDOUT, STDERR, ERROR, RESIZE, CLOSE = 0, 1, 2, 3, 4, 255
@@ -51,15 +51,15 @@ class StreamOptions:
         return urlencode(pairs + [(name, "true") for name in ("stdin", "stderr", "tty") if getattr(self, name)])
 
 
-async def talk(
+async def run_remote_stream(
     session: Session, path: str, wish: StreamOptions, output: IO[bytes] | None = None, data: IO[bytes] | None = None
 ) -> tuple[int, str]:
     """Runs an exec or attach session and returns the exit code and a message. `output` and `data` replace stdout and
     stdin.
     """
     loop = asyncio.get_running_loop()
-    async with opened(session, path, V5, V4) as socket:
-        with _single_keys(wish.tty and data is None):
+    async with open_websocket(session, path, V5, V4) as socket:
+        with _raw_terminal(wish.tty and data is None):
             async with side_tasks() as start:
                 if wish.tty:
                     loop.add_signal_handler(signal.SIGWINCH, lambda: start(_resize(socket)))
@@ -82,7 +82,7 @@ class _Connection(ClientConnection):
 
 
 @contextlib.asynccontextmanager
-async def opened(session: Session, path: str, *protocols: Subprotocol) -> AsyncIterator[ClientConnection]:
+async def open_websocket(session: Session, path: str, *protocols: Subprotocol) -> AsyncIterator[ClientConnection]:
     client = session.client
     config = await client.fresh()
     url = "ws" + config.server.removeprefix("http") + path
@@ -108,9 +108,9 @@ async def opened(session: Session, path: str, *protocols: Subprotocol) -> AsyncI
     except InvalidStatus as refused:
         if refused.response.status_code == 401:
             await client.fresh(config)  # the next connection has better ones
-        raise refusal(refused.response.status_code, bytes(refused.response.body or b"")) from None
+        raise error_from_response(refused.response.status_code, bytes(refused.response.body or b"")) from None
     except (WebSocketException, OSError) as error:
-        raise Failure(f"{stage}: {error}") from None
+        raise CommandError(f"{stage}: {error}") from None
 
 
 async def _receive(socket: ClientConnection, output: IO[bytes]) -> tuple[int, str]:
@@ -173,7 +173,7 @@ def exit_code(status: Obj) -> tuple[int, str]:
 
 
 @contextlib.contextmanager
-def _single_keys(wanted: bool) -> Iterator[None]:
+def _raw_terminal(wanted: bool) -> Iterator[None]:
     """Passes on single keys, including ^C. Does nothing if standard input is not a terminal."""
     if not wanted or not sys.stdin.isatty():
         yield
@@ -211,5 +211,5 @@ async def _typed() -> AsyncIterator[bytes]:
     threading.Thread(target=read, daemon=True).start()
     while data := await queue.get():
         if isinstance(data, OSError):
-            raise Failure(f"cannot read standard input: {data.strerror}")
+            raise CommandError(f"cannot read standard input: {data.strerror}")
         yield data

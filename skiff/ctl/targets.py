@@ -11,17 +11,17 @@ import msgspec
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError, tolerate
-from kubeclient.catalog import Catalog
 from kubeclient.discovery import Resource
-from kubeclient.rest import JSON_PATCH, MERGE, STRATEGIC, refusal
-from skiff.ctl.failures import Failure
+from kubeclient.rest import JSON_PATCH, MERGE, STRATEGIC, error_from_response
+from kubeclient.rest_mapper import RESTMapper
+from skiff.ctl.failures import CommandError
 from skiff.ctl.manifests import load
 from skiff.ctl.session import Session
 
 CHUNK = 500
 _PAUSE = 0.5
 #: What a busy or restarting server answers, or a proxy in its place.
-_PASSING = (429, 502, 503, 504)
+_TRANSIENT_CODES = (429, 502, 503, 504)
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,14 +48,14 @@ class ObjectTarget:
         return replace(self, name=f"{self.name}/{subresource}", seen=None) if subresource else self
 
 
-def parse(words: Sequence[str], catalog: Catalog, namespace: str, default_type: str = "") -> list[ObjectTarget]:
-    """Parses `TYPE NAME…` or `TYPE/NAME…` arguments into targets. Raises `Failure` for bad syntax, `UnknownResource`
-    for an unknown type.
+def parse(words: Sequence[str], catalog: RESTMapper, namespace: str, default_type: str = "") -> list[ObjectTarget]:
+    """Parses `TYPE NAME…` or `TYPE/NAME…` arguments into targets. Raises `CommandError` for bad syntax,
+    `UnknownResourceError` for an unknown type.
     """
     if not all(words):
-        raise Failure("resource name may not be empty")
+        raise CommandError("resource name may not be empty")
     if not words:
-        raise Failure(
+        raise CommandError(
             "You must specify the type of resource to get. See 'skiffctl api-resources' for the types there are."
         )
 
@@ -69,13 +69,13 @@ def parse(words: Sequence[str], catalog: Catalog, namespace: str, default_type: 
         for word in words:
             kind, slash, name = word.partition("/")
             if not slash:
-                raise Failure(
+                raise CommandError(
                     f"there is no need to specify a resource type as a separate argument when passing "
                     f"arguments in resource/name form (e.g. 'skiffctl get resource/<name>' instead of "
                     f"'skiffctl get resource resource/<name>'): {word}"
                 )
             if not name or "/" in name:
-                raise Failure("arguments in resource/name form must have a single resource and name")
+                raise CommandError("arguments in resource/name form must have a single resource and name")
             found += [target(catalog.find(one), name) for one in kind.split(",")]
         return found
     types = [type_ for word in words[0].split(",") for type_ in catalog.category(word) or [catalog.find(word)]]
@@ -86,7 +86,9 @@ async def resolve(session: Session, words: Sequence[str], *, everywhere: bool = 
     return parse(words, await session.catalog(), "" if everywhere else session.namespace)
 
 
-async def listed(session: Session, target: ObjectTarget, selector: str = "", field_selector: str = "") -> list[Obj]:
+async def list_objects(
+    session: Session, target: ObjectTarget, selector: str = "", field_selector: str = ""
+) -> list[Obj]:
     """The objects of a target, each with its apiVersion and kind; raises StatusError for a missing one."""
     if target.name:
         return [await session.client.get(target.path)]
@@ -116,13 +118,13 @@ async def of_type(session: Session, word: str, place: str = "", name: str = "") 
     return ObjectTarget(type_, place if type_.namespaced else "", name)
 
 
-async def known(
+async def list_if_allowed(
     session: Session, word: str, place: str = "", name: str = "", labels: str = "", fields: str = ""
 ) -> list[Obj] | None:
     """Lists objects. Returns an empty list if none exist, and None if the user may not read them."""
     target = await of_type(session, word, place, name)
     try:
-        return await listed(session, target, labels, fields)
+        return await list_objects(session, target, labels, fields)
     except StatusError as error:
         return [] if error.code == 404 else None
 
@@ -132,7 +134,7 @@ async def events_of(session: Session, obj: Obj, fields: str = "") -> list[Obj] |
     # In events about nodes the uid is the node's name.
     uid = "" if obj["kind"] == "Node" else f",involvedObject.uid={metadata.get('uid', '')}"
     about = f"involvedObject.name={metadata['name']},involvedObject.kind={obj['kind']}{uid}{fields}"
-    return await known(session, "events", metadata.get("namespace", ""), fields=about)
+    return await list_if_allowed(session, "events", metadata.get("namespace", ""), fields=about)
 
 
 def query(selector: str = "", field_selector: str = "") -> dict[str, str]:
@@ -146,13 +148,13 @@ def lasting(dry_run: str, manager: str = "", validation: str = "") -> dict[str, 
     return {name: value for name, value in params.items() if value}
 
 
-def deletion(given: Mapping[str, Any]) -> Obj:
+def delete_options(given: Mapping[str, Any]) -> Obj:
     """The options of a deletion, from --cascade and --grace-period."""
     options = {"kind": "DeleteOptions", "apiVersion": "v1", "propagationPolicy": given["cascade"]}
     return options | ({"gracePeriodSeconds": given["grace_period"]} if given["grace_period"] >= 0 else {})
 
 
-async def patched(
+async def patch_object(
     session: Session, target: ObjectTarget, before: Obj, patch: Any, given: Mapping[str, Any], kind: str = MERGE
 ) -> Obj:
     """Patches an object and returns the result; computed locally with --dry-run=client or --local."""
@@ -174,19 +176,19 @@ def for_creation(obj: Obj) -> Obj:
 
 
 async def at(session: Session, obj: Obj, is_new: bool = False) -> ObjectTarget:
-    """Returns the target that a manifest refers to. Unless `is_new`, raises `Failure` if it has no name, which would
-    select all objects of its type.
+    """Returns the target that a manifest refers to. Unless `is_new`, raises `CommandError` if it has no name, which
+    would select all objects of its type.
     """
     type_ = (await session.catalog()).of_kind(str(obj.get("apiVersion") or ""), str(obj.get("kind") or ""))
     metadata = obj.get("metadata") or {}
     own, wanted = type_.namespaced and metadata.get("namespace"), session.flags.namespace
     if own and wanted and own != wanted:
-        raise Failure(
+        raise CommandError(
             f'the namespace from the provided object "{own}" does not match the namespace "{wanted}". You must pass '
             f"'--namespace={own}' to perform this operation."
         )
     if not metadata.get("name") and not is_new:
-        raise Failure(f"a {type_.kind} has no metadata.name; only create makes one, from generateName")
+        raise CommandError(f"a {type_.kind} has no metadata.name; only create makes one, from generateName")
     place = (own or session.namespace) if type_.namespaced else ""
     return ObjectTarget(type_, place, str(metadata.get("name") or ""))
 
@@ -197,11 +199,11 @@ def manifests(session: Session, given: Mapping[str, Any], may_be_none: bool = Fa
     return load(given["filename"], given["recursive"], given["kustomize"], selector, session.failures, may_be_none)
 
 
-async def named(session: Session, given: Mapping[str, Any], may_be_none: bool = False) -> list[ObjectTarget]:
+async def resolve_targets(session: Session, given: Mapping[str, Any], may_be_none: bool = False) -> list[ObjectTarget]:
     """Returns the targets named by manifests or arguments. A target without a name means all objects of its type."""
     if given.get("filename") or given.get("kustomize"):
         if given.get("words"):
-            raise Failure(f"files and names do not go together: {given['words'][0]}; each file needs its own -f")
+            raise CommandError(f"files and names do not go together: {given['words'][0]}; each file needs its own -f")
         found = []
         for place, obj in manifests(session, given, may_be_none):
             with session.failures.at(place):
@@ -209,45 +211,45 @@ async def named(session: Session, given: Mapping[str, Any], may_be_none: bool = 
         return found
     found = await resolve(session, given["words"], everywhere=given.get("everywhere", False))
     if any(one.name for one in found) and any(map(given.get, ("selector", "field_selector", "all_"))):
-        raise Failure("name cannot be provided when a selector is specified")
+        raise CommandError("name cannot be provided when a selector is specified")
     return found
 
 
-async def chosen(session: Session, given: Mapping[str, Any], may_be_none: bool = False) -> list[ObjectTarget]:
-    """The objects by name, file, label, or all. Raises Failure if none of these is given."""
-    found = await named(session, given, may_be_none)
+async def select_targets(session: Session, given: Mapping[str, Any], may_be_none: bool = False) -> list[ObjectTarget]:
+    """The objects by name, file, label, or all. Raises CommandError if none of these is given."""
+    found = await resolve_targets(session, given, may_be_none)
     if given.get("filename") or given.get("kustomize") or any(one.name for one in found):
         return found
     selectors = given.get("selector", ""), given.get("field_selector", "")
     if not (any(selectors) or given.get("all_") or given.get("list_")):
-        raise Failure("resource(s) were provided, but no name was specified")
+        raise CommandError("resource(s) were provided, but no name was specified")
     targets = [
         ObjectTarget(one.type, obj["metadata"].get("namespace", ""), obj["metadata"]["name"], obj)
         for one in found
-        for obj in await listed(session, one, *selectors)
+        for obj in await list_objects(session, one, *selectors)
     ]
     if not targets and not may_be_none:
-        raise Failure("no objects passed to " + str(click.get_current_context().info_name))
+        raise CommandError("no objects passed to " + str(click.get_current_context().info_name))
     return targets
 
 
-async def current(session: Session, given: Mapping[str, Any]) -> AsyncIterator[tuple[ObjectTarget, Obj]]:
+async def fetch_selected(session: Session, given: Mapping[str, Any]) -> AsyncIterator[tuple[ObjectTarget, Obj]]:
     """The chosen objects, or their --subresource, as the server has them; with --local as the files have them."""
     if not given.get("local"):
-        for one in await chosen(session, given, may_be_none=True):
+        for one in await select_targets(session, given, may_be_none=True):
             target = one.below(given.get("subresource", ""))
             with session.failures:  # only of this request: the caller's errors do not come here
                 yield target, target.seen or await session.client.get(target.path)
         return
     if not given["filename"] and not given["kustomize"]:
-        raise Failure("--local needs files, by -f or -k")
+        raise CommandError("--local needs files, by -f or -k")
     for _, obj in manifests(session, given):
         group, _, version = obj["apiVersion"].rpartition("/")
         type_ = Resource(group, version, "", obj["kind"], False, ())
         yield ObjectTarget(type_, "", obj["metadata"].get("name", "")), obj
 
 
-async def watched(
+async def watch_after_list(
     session: Session, path: str, params: dict[str, str], listing: Obj, accept: str = "application/json"
 ) -> AsyncIterator[tuple[str, Obj]]:
     """Yields (event type, object) for each change after a list. Raises StatusError 410 if the resourceVersion has
@@ -258,7 +260,7 @@ async def watched(
         async for event in session.client.watch(path, {**params, "resourceVersion": version}, accept):
             last = obj = json.loads(event.object)
             if event.type == "ERROR":
-                raise refusal(int(obj.get("code") or 500), event.object)
+                raise error_from_response(int(obj.get("code") or 500), event.object)
             if obj.get("kind") == "Table":
                 last = (obj.get("rows") or [{}])[-1].get("object") or obj
             version = (last.get("metadata") or {}).get("resourceVersion") or version
@@ -275,15 +277,15 @@ async def versions(session: Session, target: ObjectTarget) -> AsyncIterator[Obj 
         try:
             listing = await session.client.get(collection, params)
             yield next(iter(items_of(listing, target.type)), None)
-            async for kind, obj in watched(session, collection, params, listing):
+            async for kind, obj in watch_after_list(session, collection, params, listing):
                 yield None if kind == "DELETED" else obj
         except (httpx.TransportError, StatusError) as error:
-            if isinstance(error, StatusError) and error.code not in _PASSING and listing is None:
+            if isinstance(error, StatusError) and error.code not in _TRANSIENT_CODES and listing is None:
                 raise  # who may list but not watch goes on, by lists
             await session.clock.sleep(_PAUSE)
 
 
-async def gone(session: Session, target: ObjectTarget, uid: str = "") -> None:
+async def wait_for_deletion(session: Session, target: ObjectTarget, uid: str = "") -> None:
     """Returns when the object is gone, or was replaced by a new one of the same name."""
     with tolerate(403, 404, 405):  # a user who may delete but not read it cannot wait; 404: its kind is gone, too
         async for obj in versions(session, target):

@@ -7,7 +7,7 @@ from datetime import timedelta
 from typing import Any
 
 from component_base.rng import seeded
-from skiff.learn.lesson import FOLDER, Lesson, course
+from skiff.learn.lesson import LESSONS_DIRECTORY, Lesson, course
 
 TASKS = 17
 #: What CNCF asks for in its exams CKA and CKAD.
@@ -31,7 +31,7 @@ def draw(seed: int, is_possible: Callable[[Lesson], bool]) -> dict[str, int]:
     topic has any.
     """
     chance, known = seeded(seed), course()
-    lessons = {name: Lesson.read(FOLDER / name) for names in known["chapters"].values() for name in names}
+    lessons = {name: Lesson.read(LESSONS_DIRECTORY / name) for names in known["chapters"].values() for name in names}
     fit = {name: one for name, one in lessons.items() if name not in known["alone"] and is_possible(one)}
     topics = [names for topics in known["curricula"].values() for names in topics.values()]
     drawn: dict[str, int] = {}
@@ -84,13 +84,15 @@ def report(tasks: Mapping[str, int], missing: Mapping[str, list[str]], log: Iter
         own = [(after - at, at, text) for (at, task, text), after in zip(done, ends, strict=True) if task == name]
         mark, got = ("✗", f"0 of {worth}") if missing[name] else ("✓", worth)
         spent = f"in {clock(sum(rest for rest, _, _ in own))}" if own else "never opened"
-        told.append(f"\n{mark} {number:2}  {Lesson.read(FOLDER / name).title}: {got} points, {spent}")
+        told.append(f"\n{mark} {number:2}  {Lesson.read(LESSONS_DIRECTORY / name).title}: {got} points, {spent}")
         if own:
-            told += [f"      {line}" for line in (*(f"Missing: {goal}" for goal in missing[name]), *_story(own))]
+            told += [
+                f"      {line}" for line in (*(f"Missing: {goal}" for goal in missing[name]), *_task_timeline(own))
+            ]
     return "\n".join(told)
 
 
-def _story(own: list[tuple[float, float, str]]) -> Iterator[str]:
+def _task_timeline(own: list[tuple[float, float, str]]) -> Iterator[str]:
     """What was done since the task was first opened, what took long, and what took several tries."""
     begun = own[0][1]
     told = [(at, text) for _, at, text in own if text]

@@ -14,17 +14,17 @@ import yaml
 
 from skiff.testing.cluster import Cluster, ClusterError, Obj
 
-FOLDER = Path(__file__).with_name("lessons")
+LESSONS_DIRECTORY = Path(__file__).with_name("lessons")
 
 
 def course() -> Mapping[str, Any]:
     """Loads course.yaml: `chapters` lists the lessons in order, and `curricula` maps exam topics to what
     covers them.
     """
-    return yaml.safe_load((FOLDER / "course.yaml").read_text())
+    return yaml.safe_load((LESSONS_DIRECTORY / "course.yaml").read_text())
 
 
-class Flaw(ValueError):
+class InvalidLessonError(ValueError):
     """Something is wrong with a lesson; the text tells its author what."""
 
 
@@ -38,19 +38,19 @@ class Lesson:
 
     @classmethod
     def read(cls, folder: Path) -> "Lesson":
-        """Loads a lesson from its directory. Raises `Flaw`."""
+        """Loads a lesson from its directory. Raises `InvalidLessonError`."""
         if not (folder / "lesson.md").exists():
-            raise Flaw(f"{folder} is no lesson: it has no lesson.md")
+            raise InvalidLessonError(f"{folder} is no lesson: it has no lesson.md")
         head, *parts = (folder / "lesson.md").read_text().split("\n## ")
         title, _, task = head.removeprefix("# ").partition("\n")
         named = {name: text.strip() for name, _, text in (part.partition("\n") for part in parts)}
         if lacking := {"Look", "Hints", "Solution"} - named.keys():
-            raise Flaw(f"{folder / 'lesson.md'} has no part ## {min(lacking)}")
+            raise InvalidLessonError(f"{folder / 'lesson.md'} has no part ## {min(lacking)}")
         return cls(folder, title, task.strip(), named)
 
     @property
     def is_ours(self) -> bool:
-        return self.folder.parent == FOLDER
+        return self.folder.parent == LESSONS_DIRECTORY
 
     def commands(self, part: str) -> str:
         """Returns the shell commands in a section's code blocks."""

@@ -13,17 +13,17 @@ from component_base.flags import fail
 from component_base.listening.listener import listen
 from component_base.tasks import spawn
 from etcd_raft.store.machine import StoreMachine
-from serving import upstreams_flags
-from serving.host import HttpsServer
-from solo import kept as keeping
+from serving import component_flags
+from serving.http_server import HttpsServer
+from solo import bootstrap_cache as keeping
+from solo.bootstrap_cache import BootstrapCache
 from solo.clock import ClusterClock
-from solo.control_plane import ControlPlane, forget_garbage
-from solo.kept import Kept
+from solo.control_plane import ControlPlane, freeze_gc
+from solo.memory_transport import cluster_loop
 from solo.store import STORE, fill
-from solo.wires import cluster_loop
 
 #: Says what runs besides the apiserver: `controllers=none|all|NAME,NAME…,nodes=N`.
-CHOICE = "SKIFF_ENVTEST"
+COMPONENTS_VARIABLE = "SKIFF_ENVTEST"
 #: Upstream's envtest has no controllers, and its users expect that nobody changes their objects. These two only remove
 #: what nobody misses.
 CONTROLLERS = ("namespace-controller", "garbage-collector-controller")
@@ -42,14 +42,16 @@ def _options(plane: ControlPlane, flags: list[str]) -> options.Options:
     return replace(given, values=given.values.with_(own), etcd_tls=None)
 
 
-async def serve(folder: Path, clock: ClusterClock, machine: StoreMachine, flags: list[str], kept: Kept | None) -> None:
+async def serve(
+    folder: Path, clock: ClusterClock, machine: StoreMachine, flags: list[str], kept: BootstrapCache | None
+) -> None:
     """Starts the apiserver and the selected components, and returns once clients are served.
 
     `folder` must be a private directory. Raises SystemExit for an invalid flag.
     """
-    controllers, nodes = chosen(os.environ.get(CHOICE, ""))
+    controllers, nodes = parse_components(os.environ.get(COMPONENTS_VARIABLE, ""))
     plane = ControlPlane(folder, clock)
-    objects = [item for item in keeping.used(kept) if not item[0].startswith(_OF_FLAGS)]
+    objects = [item for item in keeping.restore(kept) if not item[0].startswith(_OF_FLAGS)]
     given = _options(plane, flags)
     values = given.values
     logs.setup("apiserver", values["v"], values["logging-format"])
@@ -61,14 +63,14 @@ async def serve(folder: Path, clock: ClusterClock, machine: StoreMachine, flags:
         fail(options.PROGRAM, str(error))
     port.listen()  # envtest, which looks every 0.1 s, then waits for the answer
     if not machine.applied_index:
-        fill(machine, keeping.created(objects, clock.now()))
+        fill(machine, keeping.with_timestamps(objects, clock.now()))
     has_objects = bool(machine.applied_index)
     app = await plane.start_apiserver(given, given.port, has_objects)
-    server = partial(HttpsServer, clock=clock, any_certificate=True, streams=upstreams_flags.streams(values))
+    server = partial(HttpsServer, clock=clock, any_certificate=True, streams=component_flags.streams(values))
     await server(app, address, given.port, *pair, authorities).start(port)
     if not has_objects:
         await plane.grant_controllers()
-    forget_garbage()
+    freeze_gc()
     if controllers:
         key = values["service-account-signing-key-file"]
         plane.start_controllers(
@@ -76,11 +78,11 @@ async def serve(folder: Path, clock: ClusterClock, machine: StoreMachine, flags:
         )
     if nodes:
         await plane.start_scheduler()
-        spawn(_play(plane, nodes, pair), "the nodes")
+        spawn(_simulate_nodes(plane, nodes, pair), "the nodes")
 
 
-async def _play(plane: ControlPlane, nodes: int, pair: tuple[Path, Path]) -> None:
-    from solo import forks  # most clusters here have no nodes
+async def _simulate_nodes(plane: ControlPlane, nodes: int, pair: tuple[Path, Path]) -> None:
+    from solo import fork_server  # most clusters here have no nodes
 
     client, loop = plane.client("system:solo"), cluster_loop()
     for number in range(1, nodes + 1):
@@ -88,10 +90,10 @@ async def _play(plane: ControlPlane, nodes: int, pair: tuple[Path, Path]) -> Non
             await client.delete(f"/api/v1/nodes/node-{number}")
     for file, name in zip(pair, ("server.crt", "server.key"), strict=True):
         (plane.folder / name).write_bytes(file.read_bytes())
-    await forks.play(loop, client, ClusterClock(loop), nodes, plane.folder)
+    await fork_server.start_fake_nodes(loop, client, ClusterClock(loop), nodes, plane.folder)
 
 
-def chosen(text: str) -> tuple[str, int]:
+def parse_components(text: str) -> tuple[str, int]:
     """Parses SKIFF_ENVTEST into the value for --controllers and the number of simulated nodes."""
     controllers, nodes, at = list(CONTROLLERS), 0, ""
     for part in filter(None, text.split(",")):
@@ -102,5 +104,5 @@ def chosen(text: str) -> tuple[str, int]:
         elif at == "nodes" and equals and value.isdecimal():
             nodes = int(value)
         else:
-            fail(CHOICE, f"{part!r} is neither controllers=none|all|NAME,… nor nodes=NUMBER")
+            fail(COMPONENTS_VARIABLE, f"{part!r} is neither controllers=none|all|NAME,… nor nodes=NUMBER")
     return {"none": "", "all": "*"}.get(names := ",".join(controllers), names), nodes

@@ -16,9 +16,9 @@ from etcd_raft.front.monitoring import Monitoring
 from etcd_raft.store.machine import StoreMachine
 from solo.clock import ClusterClock
 from solo.envtest.program import AGAIN, peer
+from solo.memory_transport import ClusterLoop
 from solo.quick_imports import Keeper
-from solo.store import OnlyMember, offer_store
-from solo.wires import ClusterLoop
+from solo.store import SingleMember, start_datastore
 
 
 def run(program: socket.socket, keeper: Keeper) -> None:
@@ -29,7 +29,7 @@ def run(program: socket.socket, keeper: Keeper) -> None:
 
 
 async def _run(loop: ClusterLoop, program: socket.socket, keeper: Keeper) -> None:
-    flags, (apiservers,) = taken(program)
+    flags, (apiservers,) = receive_flags(program)
     settings = etcd.parse(["--allow-plaintext", *flags])  # Java's kube-api-test listens on all addresses
     os.umask(0o077)
     settings.data_dir.mkdir(parents=True, exist_ok=True)
@@ -47,8 +47,8 @@ async def _run(loop: ClusterLoop, program: socket.socket, keeper: Keeper) -> Non
             os._exit(0)
 
     loop.add_reader(program, end)
-    store = offer_store(loop, clock, system_rng(), machine)
-    store.plain = Monitoring(OnlyMember(machine), lambda: b"").answer
+    store = start_datastore(loop, clock, system_rng(), machine)
+    store.plain = Monitoring(SingleMember(machine), lambda: b"").answer
     for address in settings.listen_client:
         store.add_listener(address.target, settings.client_tls if address.is_tls else None)
     await store.start()
@@ -61,7 +61,7 @@ async def _run(loop: ClusterLoop, program: socket.socket, keeper: Keeper) -> Non
     apiserver, _ = await loop.sock_accept(listener)
     while peer(apiserver)[1] != os.geteuid():
         apiserver, _ = await loop.sock_accept(listener)
-    flags, _ = taken(apiserver)
+    flags, _ = receive_flags(apiserver)
     try:
         await cluster.serve(settings.data_dir, clock, machine, flags, keeper.recall())
         keeper.end()
@@ -71,7 +71,7 @@ async def _run(loop: ClusterLoop, program: socket.socket, keeper: Keeper) -> Non
     end(AGAIN)
 
 
-def taken(program: socket.socket) -> tuple[list[str], list[int]]:
+def receive_flags(program: socket.socket) -> tuple[list[str], list[int]]:
     """Returns the flags and extra file descriptors that a stub sends, and adopts the stub's stdout and stderr."""
     program.setblocking(True)  # it sends them at once
     message, descriptors, _, _ = socket.recv_fds(program, 1 << 17, 3)

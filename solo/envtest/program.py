@@ -50,7 +50,7 @@ def main(packages: str, program: str, *flags: str) -> int:
                 continue
             if os.fork() == 0:
                 sys.path += packages.split(os.pathsep)
-                from solo.envtest.origin import serve
+                from solo.envtest.fork_server import serve
 
                 serve(listener.detach())
             listener.close()

@@ -9,7 +9,7 @@ from typing import Any
 
 import yaml
 
-from kubeclient.agreements.volumes import CsiVolume
+from kubeclient.contracts.volumes import CsiVolume
 from tests import csi_driver
 from tests.e2e.cluster import ROOT, Cluster, Kubectl, eventually, is_ready
 

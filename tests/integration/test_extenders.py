@@ -12,7 +12,7 @@ import pytest
 from apimachinery import Obj
 from component_base.clock import SystemClock
 from component_base.rng import seeded
-from kubeclient.informer import Informers
+from kubeclient.informer import InformerFactory
 from scheduler.__main__ import flags
 from scheduler.service import SchedulerService
 from tests.integration.https_server import Answer, HttpsServer, Request
@@ -83,7 +83,7 @@ async def start(server: tuple[World, HttpsServer], tmp_path: Path) -> AsyncItera
         file.write_text(json.dumps({**head, "extenders": [extender]}))
         choices, _, extenders = flags().parse_or_raise([f"--config={file}"])["config"].content
         clock = SystemClock()
-        informers = Informers(MemoryApi().client(), clock)
+        informers = InformerFactory(MemoryApi().client(), clock)
         world.service = SchedulerService(informers, world.cluster, clock, seeded(7), choices, extenders)
         for name in NODES:
             world.service.on_node(None, make_node(name, cpu="1"))

@@ -18,25 +18,25 @@ import grpc
 import httpx
 import pytest
 
-from apiserver.aggregation.forwarding import BackendTransport, Unreachable
+from apiserver.aggregation.forwarding import BackendTransport, BackendUnreachableError
 from apiserver.authn.oidc.tokens import OidcIssuer
 from apiserver.webhooks.client import WebhookError
-from apiserver.webhooks.reviews import ConfiguredServer
-from apiserver.webhooks.services import Address
+from apiserver.webhooks.kubeconfig_client import KubeconfigWebhook
+from apiserver.webhooks.service_resolver import Address
 from component_base.clock import SystemClock
 from component_base.http2.channel import Http2Channel
-from component_base.programs import run_program
 from component_base.rpc import RpcError
-from controller_manager.horizontalpodautoscaler.sources import Sources
-from controller_manager.resource_metrics.kubelets import KubeletConnections
+from component_base.subprocesses import run_program
+from controller_manager.horizontalpodautoscaler.metrics_client import MetricsClient
+from controller_manager.resource_metrics.scraper import KubeletConnections
 from cri_shim.images.image_refs import parse_reference
 from cri_shim.images.registry_client import RegistryClient
 from cri_shim.images.registry_types import RegistryError
-from kubeclient import login
+from kubeclient import exec_credentials
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.rest import RestClient
 from kubelet.pod import GRPCAction
-from kubelet.prober.check import check_grpc
+from kubelet.prober.probes import check_grpc
 from scheduler.extenders import Extender, ExtenderError
 from skiff_pb.etcd import health_pb2 as health
 from tests.integration.https_server import Answer, HttpsServer
@@ -132,7 +132,7 @@ async def test_authentication_authorization_and_audit_webhooks(tmp_path: Path) -
             "current-context": "a",
         }
         (tmp_path / "config").write_text(json.dumps(config))
-        server = ConfiguredServer(str(tmp_path / "config"), SystemClock())
+        server = KubeconfigWebhook(str(tmp_path / "config"), SystemClock())
         with little_memory(), pytest.raises(WebhookError, match=TOO_LARGE):
             await server.post(b"{}")
         await server.close()
@@ -154,7 +154,7 @@ async def test_documents_of_aggregated_apis() -> None:
         )
         user: Any = SimpleNamespace(name="a", uid="", groups=(), extra={})
         transport = BackendTransport(services, "", "")
-        with pytest.raises(Unreachable, match=TOO_LARGE):
+        with pytest.raises(BackendUnreachableError, match=TOO_LARGE):
             await transport.get(backend, "/apis", user, SECONDS)
         await transport.close()
 
@@ -176,7 +176,7 @@ async def test_metrics_of_kubelets_and_adapters() -> None:
         kinds: Any = None
         async with RestClient(config) as client:
             with pytest.raises(Exception, match=TOO_LARGE):
-                await Sources(client, kinds)._items("/apis/metrics", {}, "custom")
+                await MetricsClient(client, kinds)._items("/apis/metrics", {}, "custom")
 
 
 @pytest.mark.parametrize("start", [b"", b"Transfer-Encoding: chunked\r\n\r\n0\r\n"], ids=["header", "trailer"])
@@ -214,9 +214,9 @@ async def test_cni_plugins_and_credential_providers(rest: str) -> None:
 
 
 def test_exec_plugins_of_a_kubeconfig() -> None:
-    plugin = {"apiVersion": f"{login.GROUP}/v1", "command": "head", "args": ["-c", 2 * MIB, "/dev/zero"]}
+    plugin = {"apiVersion": f"{exec_credentials.GROUP}/v1", "command": "head", "args": ["-c", 2 * MIB, "/dev/zero"]}
     with pytest.raises(KubeConfigError, match=TOO_LARGE):
-        login.ask(plugin, {})
+        exec_credentials.run_exec_plugin(plugin, {})
 
 
 def test_components_create_no_httpx_client_without_a_limit() -> None:

@@ -11,7 +11,7 @@ import dns.query
 import httpx
 
 from apimachinery import Obj
-from kubeclient.agreements import routes
+from kubeclient.contracts import routes
 from skiff.cluster.addons import manifests
 from tests.odd.places import Place
 

@@ -19,25 +19,25 @@ from apimachinery.decode import typed
 from apimachinery.resources import ResourceInfo
 from apimachinery.schema import ObjectNode, type_of
 from apimachinery.schema.nodes import DecodeError
-from cluster_dns.audience import Audience
-from cluster_dns.feed import feed
+from cluster_dns.client_acl import ClientACL
+from cluster_dns.event_handlers import add_event_handlers
 from cluster_dns.zone import Zone
 from component_base.clock import Clock, SystemClock
 from component_base.logs import TextFormatter
 from component_base.rng import seeded
-from controller_manager.catalog import Manager
+from controller_manager.catalog import ControllerManager
 from controller_manager.options import flags
-from kinds import validation, writing
+from kinds import validation, write_strategy
 from kinds.resources import RESOURCES
 from kube_proxy import conntrack
 from kube_proxy.nft import Nft
-from kube_proxy.rules.base import Network
-from kube_proxy.service import ProxyService
-from kubeclient.informer import Informer, Informers
+from kube_proxy.proxier import Proxier
+from kube_proxy.rules.base import NetworkConfig
+from kubeclient.informer import Informer, InformerFactory
 from kubeclient.rest import WatchEvent
 from kubeclient.runner import Controller, ControllerRunner
 from scheduler.service import SchedulerService
-from solo.players import new_node
+from solo.fake_nodes import new_node
 from tests.odd import logs, values
 from tests.odd.hunt import NAMESPACES
 from tests.odd.objects import Odd
@@ -64,12 +64,12 @@ def stored(odd: Odd, now: float) -> Obj | None:
             meta |= {"uid": f"uid-{odd.number}", "creationTimestamp": timestamps.format(now)}
             if odd.info.namespaced:
                 meta["namespace"] = NAMESPACES[odd.number % len(NAMESPACES)]
-            writing.apply_defaults(odd.info, obj)
-            writing.prepare_create(odd.info, obj, now)
+            write_strategy.apply_defaults(odd.info, obj)
+            write_strategy.prepare_create(odd.info, obj, now)
             if odd.info.kind == "Service":
                 _allocate(obj["spec"], odd.number)
             if not (errors := validation.validate_create(odd.info, obj)):
-                writing.finish(odd.info, obj, is_new=True)
+                write_strategy.finish(odd.info, obj, is_new=True)
                 return {"apiVersion": odd.info.api_version, "kind": odd.info.kind, **obj}
         if not odd.changes:
             return None
@@ -99,13 +99,13 @@ def with_status(info: ResourceInfo, old: Obj, status: Any, now: float) -> Obj | 
         new = typed(info, {**msgspec.json.decode(msgspec.json.encode(old)), "status": status}).obj
     except DecodeError:
         return None
-    writing.apply_defaults(info, new)
+    write_strategy.apply_defaults(info, new)
     for obj in (old, new):
         obj["metadata"]["resourceVersion"] = "1"
-    writing.prepare_subresource_update(info, "status", new, old, now)
+    write_strategy.prepare_subresource_update(info, "status", new, old, now)
     if validation.validate_subresource_update(info, "status", new, old):
         return None
-    writing.finish(info, new)
+    write_strategy.finish(info, new)
     return {**new, "apiVersion": info.api_version, "kind": info.kind}
 
 
@@ -142,12 +142,12 @@ class Services:
 
     def __init__(self, client: Any, clock: Clock) -> None:
         self._clock = clock
-        manager = Manager(flags().parse([]), client, clock)
-        scheduler, names, proxy = (Informers(client, clock) for _ in range(3))
+        manager = ControllerManager(flags().parse([]), client, clock)
+        scheduler, names, proxy = (InformerFactory(client, clock) for _ in range(3))
         self._scheduler = SchedulerService(scheduler, RecordingCluster(), clock, seeded(1))
         self.zone = Zone("cluster.local", "10.96.0.10")
-        feed(names, self.zone, Audience(()))
-        self._proxy = ProxyService(proxy, _Kernel(), None, Network("node-1", cluster_cidr="10.244.0.0/16"), clock)
+        add_event_handlers(names, self.zone, ClientACL(()))
+        self._proxy = Proxier(proxy, _Kernel(), None, NetworkConfig("node-1", cluster_cidr="10.244.0.0/16"), clock)
         self._runners = manager.runners
         #: Collection -> those that follow it.
         self.informers: dict[str, list[Informer[Any]]] = {}
@@ -173,7 +173,7 @@ class Services:
     async def decide(self) -> int:
         """All controllers plan for all keys that they have. Returns for how many."""
         done = 0
-        with mock.patch.object(conntrack, "forget"):
+        with mock.patch.object(conntrack, "clear_stale_entries"):
             await self._proxy.sync()
         while await self._scheduler._decide_some():  # noqa: ASYNC110 - the bindings continue, too
             await asyncio.sleep(0)

@@ -9,7 +9,7 @@ import tempfile
 from pathlib import Path
 
 from component_base import logs
-from solo.forks import Original
+from solo.fork_server import Original
 
 
 def main() -> None:

@@ -16,7 +16,7 @@ from apimachinery.schema import ListNode, MapNode, ObjectNode, SchemaNode, type_
 from apimachinery.schema.nodes import TimeNode
 from compare import bodies
 from component_base.clock import SystemClock
-from kubelet import objects as kubelet_objects
+from kubelet import config_object_cache as kubelet_objects
 from kubelet.containers.env import Service
 from kubelet.pod import Pod
 from tests.odd import memory, objects

@@ -15,18 +15,18 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from etcd_raft.front.server import StoreLimits, services
-from etcd_raft.member.logdisk import DiskPace, StoppedError
+from etcd_raft.interfaces import AppliedProposal, Member
 from etcd_raft.member.node import NodeOptions, RaftNode
 from etcd_raft.member.replica import Replica
 from etcd_raft.member.snapshotting import SnapshotPolicy
-from etcd_raft.member.storage import Restart, Storage
-from etcd_raft.ports import AppliedProposal, Member
+from etcd_raft.member.storage import RecoveredState, Storage
+from etcd_raft.member.wal_writer import DiskLatencyTracker, StoppedError
 from etcd_raft.raft.core import RaftConfig
 from etcd_raft.raft.log import LostEntriesError
 from etcd_raft.raft.messages import Message, Ready
 from etcd_raft.store.machine import StoreMachine
-from etcd_raft.store.mvcc.shelving import Recent
-from etcd_raft.store.shelf import DiskShelf
+from etcd_raft.store.mvcc.shelving import RecentRecords
+from etcd_raft.store.spill_files import SpillFiles
 from etcd_raft.transport.receiving import PeerHandler
 from etcd_raft.wal.records import CorruptionError, Identity
 from tests.history.operations import Violation
@@ -137,7 +137,7 @@ class Observed(Replica):
         self.stack.check_invariants()
 
 
-class HeapShelf(DiskShelf):
+class HeapShelf(SpillFiles):
     """The real one writes files, which a crash leaves without a trace."""
 
     def __init__(self) -> None: ...
@@ -152,7 +152,7 @@ class Recorded(StoreMachine):
     """A state machine that reports every revision to the chronicle."""
 
     def __init__(self, life: Life) -> None:
-        super().__init__(lambda: Recent(HeapShelf(), recent_bytes=2000, chunk_bytes=500))
+        super().__init__(lambda: RecentRecords(HeapShelf(), recent_bytes=2000, chunk_bytes=500))
         self._life = life
         self._listen()
 
@@ -172,7 +172,7 @@ class Recorded(StoreMachine):
         space.commit = committed  # type: ignore[method-assign]
 
 
-class _Pace(DiskPace):
+class _Pace(DiskLatencyTracker):
     def __init__(self, is_quick: bool) -> None:
         self._is_quick = is_quick
 
@@ -207,7 +207,7 @@ class Host:
 class Life:
     """A loop.Process."""
 
-    def __init__(self, host: Host, stack: Stack, restart: Restart, storage: Storage, disk: LifeDisk) -> None:
+    def __init__(self, host: Host, stack: Stack, restart: RecoveredState, storage: Storage, disk: LifeDisk) -> None:
         self.host = host
         self._disk = disk
         self.stack = stack

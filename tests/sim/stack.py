@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from component_base.rng import Rng, seeded
-from etcd_raft.ports import Member
+from etcd_raft.interfaces import Member
 from etcd_raft.raft.messages import Role
 from etcd_raft.store.mvcc.hashing import hash_steps
 from etcd_raft.store.mvcc.wire import decode_kv

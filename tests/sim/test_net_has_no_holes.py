@@ -19,7 +19,7 @@ from etcd_raft.raft.core import Raft
 from etcd_raft.raft.log import LostEntriesError, RaftLog
 from etcd_raft.raft.messages import HardState, ReadState, Role
 from etcd_raft.raft.progress import Progress
-from etcd_raft.store.auth.accounts import Accounts
+from etcd_raft.store.auth.accounts import AuthStore
 from etcd_raft.store.lease.expiry import LeaseClock
 from etcd_raft.store.lease.table import Lease, LeaseTable
 from etcd_raft.store.mvcc.keyspace import Keyspace
@@ -199,7 +199,7 @@ def reads_by_a_lease_it_gave_away(patch: pytest.MonkeyPatch) -> None:
 
 
 def lets_everybody_write(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(Accounts, "check", lambda self, caller, key, range_end, kind: None)
+    patch.setattr(AuthStore, "check", lambda self, caller, key, range_end, kind: None)
 
 
 def sends_snapshots_that_the_log_does_not_continue(patch: pytest.MonkeyPatch) -> None:

@@ -13,7 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from component_base.rpc import Code, RpcError, find_method, handler_name, response_class
-from etcd_raft.ports import EtcdError, Member, unavailable
+from etcd_raft.interfaces import EtcdError, Member, unavailable
 from etcd_raft.raft.messages import Message, MessageType
 from etcd_raft.transport import wire
 from skiff_pb.etcd import rpc_pb2

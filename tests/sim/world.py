@@ -14,10 +14,10 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from component_base.rng import Rng, seeded
+from etcd_raft.interfaces import AppliedEntry, AppliedProposal, Member
 from etcd_raft.member.replica import Replica
-from etcd_raft.member.roster import MemberWords, encode_words
+from etcd_raft.member.roster import ConfChangeContext, encode_context
 from etcd_raft.member.storage import Storage
-from etcd_raft.ports import AppliedEntry, AppliedProposal, Member
 from etcd_raft.raft.core import RaftConfig
 from etcd_raft.raft.membership import Change, ChangeKind
 from etcd_raft.raft.messages import EntryKind, Message, MessageType, Ready, Role, SnapshotMeta
@@ -410,7 +410,7 @@ class World:
         self._request += 1
         known = replica.roster.get(target)
         urls = () if known is not None else (f"http://m{target}:1",)
-        words = encode_words(MemberWords(member, self._request, "", urls))
+        words = encode_context(ConfChangeContext(member, self._request, "", urls))
         entry_kind = EntryKind.ATTRIBUTES if kind is ChangeKind.UPDATE else EntryKind.MEMBERSHIP
         if replica.raw.propose_change(Change(kind, target, words), entry_kind):
             self.note(f"m{member} proposes {kind.name} m{target}")

@@ -17,7 +17,7 @@ ABOUT_KINDS = {
     "apiserver/registry/node_ports.py": "addresses and ports of Services",
     "apiserver/registry/services.py": "addresses and ports of Services",
     "apiserver/registry/deletion.py": "the ends of pods, namespaces and definitions, told in one place",
-    "apiserver/request/head.py": "paths begin with a namespace",
+    "apiserver/request/request_info.py": "paths begin with a namespace",
     "apiserver/storage/store.py": "which resources tell the time of a revision",
     "apiserver/verbs/binding.py": "binding a pod to a node",
     "apiserver/verbs/connect.py": "reviews, which are answered and not stored",

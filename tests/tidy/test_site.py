@@ -9,7 +9,7 @@ from collections import Counter
 
 import pytest
 
-from skiff.learn.lesson import FOLDER, Lesson, course
+from skiff.learn.lesson import LESSONS_DIRECTORY, Lesson, course
 from tests.e2e.test_pages import steps
 from tests.tidy.test_tidy import ROOT
 
@@ -54,10 +54,10 @@ def test_the_tables_of_lessons_are_true() -> None:
     names = []
     for chapter, found in course()["chapters"].items():
         rows.append(f"| **{chapter}** | |")
-        rows += [f"| `{name}` | {Lesson.read(FOLDER / name).title} |" for name in found]
+        rows += [f"| `{name}` | {Lesson.read(LESSONS_DIRECTORY / name).title} |" for name in found]
         names += found
     assert len(names) == 60
-    assert {folder.parent.name for folder in FOLDER.glob("*/lesson.md")} == set(names)
+    assert {folder.parent.name for folder in LESSONS_DIRECTORY.glob("*/lesson.md")} == set(names)
     tables = ["\n".join(rows)]
     for exam, topics in course()["curricula"].items():
         rows = [f"| {exam} | |", "|---|---|"]

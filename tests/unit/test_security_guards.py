@@ -17,12 +17,12 @@ from cri_shim.containers.users import resolve_user
 from cri_shim.images import image_load
 from cri_shim.images.image_catalog import choose_platform
 from kinds.parts.addresses import endpoint_address
-from kubelet.containers.facts import ConfigError
+from kubelet.containers.config_inputs import ConfigError
 from kubelet.containers.security import MASKED_PATHS
-from kubelet.node.network import set_switches
-from kubelet.node.pressure import measure
+from kubelet.node.eviction_policy import measure
+from kubelet.node.network import set_sysctls
 from kubelet.sync.launch import check_non_root
-from kubelet.volumes.atomic import File, write_atomically
+from kubelet.volumes.atomic_writer import File, write_atomically
 from skiff.ctl.commands.cp import unpack
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.unit.controller_manager.test_autoscaler import sizes
@@ -77,13 +77,13 @@ def test_endpoints_cannot_be_loopback_or_link_local(address: str) -> None:
 def test_router_advertisements_stay_off_where_the_cni_plugin_disabled_them(tmp_path: Path) -> None:
     (bridge := tmp_path / "net/ipv6/conf/cbr0").mkdir(parents=True)
     (bridge / "accept_ra").write_text("0")
-    set_switches(["fd00::/64"], tmp_path)
+    set_sysctls(["fd00::/64"], tmp_path)
     assert (bridge / "accept_ra").read_text() == "0"
 
 
 async def test_exec_sync_output_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(processes, "MAX_COLLECTED", 10)
-    output = processes.Collected()
+    output = processes.OutputBuffer()
     for _ in range(3):
         await output.write(b"1234567")
     assert output.data == b"1234567123"

@@ -1,8 +1,8 @@
 """The CEL `authorizer` library, with which expressions check a user's permissions.
 
 Evaluation is synchronous, but authorizers may have to call other servers. If a decision is not known yet, evaluation
-stops with `Undecided`; the caller fetches the decision, caches it and evaluates again. An authorization check costs a
-third of an evaluation's limit, so this happens at most twice.
+stops with `DecisionNeededError`; the caller fetches the decision, caches it and evaluates again. An authorization check
+costs a third of an evaluation's limit, so this happens at most twice.
 """
 
 from collections.abc import Callable
@@ -26,7 +26,7 @@ CHECK_COST = 350_000
 
 
 @dataclass(frozen=True)
-class Question:
+class AuthorizationCheck:
     """The attributes of an authorization check.
 
     The caller defines the type of `user`. `path` is set only for non-resource URLs.
@@ -54,16 +54,16 @@ class AuthorizerDecision(Opaque):
     error: str = ""
 
 
-class Undecided(BaseException):
+class DecisionNeededError(BaseException):
     """Aborts evaluation because an authorization decision is not cached yet. No expression can catch it."""
 
-    def __init__(self, question: Question) -> None:
+    def __init__(self, question: AuthorizationCheck) -> None:
         super().__init__(question)
         self.question = question
 
 
-#: Returns the decision, or raises Undecided.
-Ask = Callable[[Question], AuthorizerDecision]
+#: Returns the decision, or raises DecisionNeededError.
+DecisionLookup = Callable[[AuthorizationCheck], AuthorizerDecision]
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,12 +72,12 @@ class Authorizer(Opaque):
 
     cel_type: ClassVar[Type] = AUTHORIZER_TYPE
     user: Any
-    ask: Ask
+    ask: DecisionLookup
     account: Callable[[str, str], Any]
 
     def resource(self, group: str, resource: str, subresource: str, namespace: str, name: str) -> "ResourceCheck":
         """Returns the value of `authorizer.requestResource` for a request."""
-        question = Question(
+        question = AuthorizationCheck(
             self.user, group=group, resource=resource, subresource=subresource, namespace=namespace, name=name
         )
         return ResourceCheck(self.ask, question)
@@ -87,8 +87,8 @@ class Authorizer(Opaque):
 class _Check(Opaque):
     """An authorization check that still lacks its verb."""
 
-    ask: Ask
-    question: Question
+    ask: DecisionLookup
+    question: AuthorizationCheck
 
 
 class PathCheck(_Check):
@@ -127,12 +127,12 @@ def _selector_cost(args: tuple[Any, ...], _result: Any) -> int:
 def _path(authorizer: Authorizer, path: str) -> PathCheck:
     if not path.strip():
         raise CelError("path must not be empty")
-    return PathCheck(authorizer.ask, Question(authorizer.user, path=path))
+    return PathCheck(authorizer.ask, AuthorizationCheck(authorizer.user, path=path))
 
 
 @AUTHORIZER.method("group(Authorizer, string) -> Group", "authorizer_group")
 def _group(authorizer: Authorizer, group: str) -> GroupCheck:
-    return GroupCheck(authorizer.ask, Question(authorizer.user, group=group))
+    return GroupCheck(authorizer.ask, AuthorizationCheck(authorizer.user, group=group))
 
 
 @AUTHORIZER.method("serviceAccount(Authorizer, string, string) -> Authorizer", "authorizer_serviceaccount")

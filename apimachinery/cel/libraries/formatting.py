@@ -7,14 +7,14 @@ from itertools import count
 from typing import Any
 
 from apimachinery.cel.errors import CelError
-from apimachinery.cel.moments import Duration, Timestamp
+from apimachinery.cel.time_values import Duration, Timestamp
 from apimachinery.cel.types import Type
 from apimachinery.cel.values import UInt, type_name
 from apimachinery.fields import quote
 
 _CLAUSE = re.compile(r"%(?:\.(\d*))?(.)?", re.DOTALL)
-_MOST_DIGITS = 1000
-_WRONG = "error during formatting: "
+_MAX_PRECISION = 1000
+_ERROR_PREFIX = "error during formatting: "
 
 
 def formatted(text: str, args: list[Any]) -> str:
@@ -39,24 +39,26 @@ def _clause(verb: str, digits: str | None, value: Any) -> str:
                        "could not find end of precision specifier")  # fmt: skip
     if verb in {"f", "e"}:
         precision = int(digits[:9]) if digits else 6
-        return _number(verb, min(precision, _MOST_DIGITS), value)
+        return _number(verb, min(precision, _MAX_PRECISION), value)
     if verb == "s":
         return _string(value)
     if verb in {"d", "o"}:
         if not _is_whole(value):
-            raise _refuse("decimal" if verb == "d" else "octal", "integers", value)
+            raise _clause_error("decimal" if verb == "d" else "octal", "integers", value)
         return format(int(value), verb)
     if verb == "b":
         if not isinstance(value, int):
-            raise CelError(f"{_WRONG}only integers and bools can be formatted as binary, was given {type_name(value)}")
+            raise CelError(
+                f"{_ERROR_PREFIX}only integers and bools can be formatted as binary, was given {type_name(value)}"
+            )
         return format(int(value), "b")
     if verb in {"x", "X"}:
         return _hex(value) if verb == "x" else _hex(value).upper()
     raise CelError(f'could not parse formatting clause: unrecognized formatting clause "{verb}"')
 
 
-def _refuse(clause: str, wanted: str, value: Any) -> CelError:
-    return CelError(f"{_WRONG}{clause} clause can only be used on {wanted}, was given {type_name(value)}")
+def _clause_error(clause: str, wanted: str, value: Any) -> CelError:
+    return CelError(f"{_ERROR_PREFIX}{clause} clause can only be used on {wanted}, was given {type_name(value)}")
 
 
 def _is_whole(value: Any) -> bool:
@@ -70,7 +72,7 @@ def _hex(value: Any) -> str:
         return value.hex()
     if not _is_whole(value):
         what = "only integers, byte buffers, and strings can be formatted as hex"
-        raise CelError(f"{_WRONG}{what}, was given {type_name(value)}")
+        raise CelError(f"{_ERROR_PREFIX}{what}, was given {type_name(value)}")
     return format(int(value), "x")
 
 
@@ -79,7 +81,7 @@ def _number(verb: str, precision: int, value: Any) -> str:
         value = float(value)
     if not isinstance(value, float):
         name = "fixed-point" if verb == "f" else "scientific"
-        raise _refuse(name, "doubles", value)
+        raise _clause_error(name, "doubles", value)
     if value != value:
         return "NaN"
     if math.isinf(value):
@@ -105,7 +107,7 @@ def _string(value: Any) -> str:
         pairs = []
         for key, each in value.items():
             if not isinstance(key, str | bool | int | UInt):
-                raise CelError(f"{_WRONG}no formatting function for map key of type {type_name(key)}")
+                raise CelError(f"{_ERROR_PREFIX}no formatting function for map key of type {type_name(key)}")
             pairs.append((_quoted(key), _quoted(each)))
         return f"{{{', '.join(f'{key}:{each}' for key, each in sorted(pairs))}}}"
     if isinstance(value, Type):
@@ -113,7 +115,7 @@ def _string(value: Any) -> str:
     if isinstance(value, str | bytes | bool | int | float | Timestamp | Duration):
         return text_of(value)
     wanted = "strings, bools, bytes, ints, doubles, maps, lists, types, durations, and timestamps"
-    raise _refuse("string", wanted, value)
+    raise _clause_error("string", wanted, value)
 
 
 def _quoted(value: Any) -> str:

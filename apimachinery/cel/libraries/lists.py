@@ -5,11 +5,11 @@ import operator
 from collections.abc import Callable
 from typing import Any
 
-from apimachinery.cel.errors import CelError, CostExceeded
-from apimachinery.cel.libraries.standard import LONGEST_LIST, compare, to_int, to_uint
+from apimachinery.cel.errors import CelError, CostExceededError
+from apimachinery.cel.libraries.standard import MAX_LIST_LENGTH, compare, to_int, to_uint
 from apimachinery.cel.libraries.strings import by_traversal
 from apimachinery.cel.library import Library
-from apimachinery.cel.moments import Duration, Timestamp, duration
+from apimachinery.cel.time_values import Duration, Timestamp, duration
 from apimachinery.cel.values import UInt, contains, equal
 
 LISTS = Library()
@@ -68,7 +68,7 @@ def _sort_by(values: list[Any], keys: list[Any] | None = None) -> list[Any]:
     return [values[index] for index in order]
 
 
-def _enrol_by_type() -> None:
+def _register_by_type() -> None:
     for kind in _COMPARABLE:
         LISTS.method(f"isSorted(list<{kind}>) -> bool", f"list_{kind}_is_sorted_bool", by_traversal)(_is_sorted)
         for name, sign in (("max", -1), ("min", 1)):
@@ -84,7 +84,7 @@ def _enrol_by_type() -> None:
         )
 
 
-_enrol_by_type()
+_register_by_type()
 
 
 def _by_output(_args: tuple[Any, ...], result: Any) -> int:
@@ -118,15 +118,15 @@ def _flatten(values: list[Any], level: int = 1) -> list[Any]:
             found += _flatten(value, level - 1)
         else:
             found.append(value)
-        if len(found) > LONGEST_LIST:
-            raise CostExceeded
+        if len(found) > MAX_LIST_LENGTH:
+            raise CostExceededError
     return found
 
 
 @LISTS.function("lists.range(int) -> list<int>", "lists_range", _by_output)
 def _range(count: int) -> list[int]:
-    if count > LONGEST_LIST:
-        raise CostExceeded
+    if count > MAX_LIST_LENGTH:
+        raise CostExceededError
     return list(range(count))
 
 
@@ -143,7 +143,7 @@ LISTS.method("lastIndexOf(list<A>, A) -> int", "list_a_last_index_of_int", by_tr
 def _distinct(values: list[Any]) -> list[Any]:
     if len(values) > 1000:
         # The cost would exceed the limit anyway, so do not compute it.
-        raise CostExceeded
+        raise CostExceededError
     found: list[Any] = []
     for value in values:
         if not any(equal(value, known) for known in found):
@@ -156,8 +156,8 @@ def _products(factor: int) -> Any:
 
 
 def _limited(one: list[Any], other: list[Any]) -> None:
-    if len(one) * len(other) > LONGEST_LIST:
-        raise CostExceeded
+    if len(one) * len(other) > MAX_LIST_LENGTH:
+        raise CostExceededError
 
 
 @SETS.function("sets.contains(list<T>, list<T>) -> bool", "list_sets_contains_list", _products(1))

@@ -6,7 +6,7 @@ from typing import Any, ClassVar
 from apimachinery import names
 from apimachinery.cel import types
 from apimachinery.cel.libraries.network import parse_url
-from apimachinery.cel.libraries.standard import tenth
+from apimachinery.cel.libraries.standard import string_scan_cost
 from apimachinery.cel.library import Library
 from apimachinery.cel.types import Type
 from apimachinery.cel.values import NONE, Opaque, Optional
@@ -70,7 +70,7 @@ _BY_NAME = {
 
 def _cost(args: tuple[Any, ...], _result: Any) -> int:
     form: Format = args[0]
-    return tenth(len(args[1]) + 1) * ((form.cost + 3) // 4)
+    return string_scan_cost(len(args[1]) + 1) * ((form.cost + 3) // 4)
 
 
 @FORMATS.function("format.named(string) -> optional<Format>", "format-named")

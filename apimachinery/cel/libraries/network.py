@@ -8,7 +8,7 @@ from urllib.parse import parse_qs, quote, unquote
 from apimachinery import urls
 from apimachinery.cel import types
 from apimachinery.cel.errors import CelError
-from apimachinery.cel.libraries.standard import by_first, can, tenth
+from apimachinery.cel.libraries.standard import by_first, can, string_scan_cost
 from apimachinery.cel.library import Library
 from apimachinery.cel.types import Type
 from apimachinery.cel.values import Opaque
@@ -110,12 +110,12 @@ def _is_global_unicast(one: Any) -> bool:
 
 
 def _prefix_cost(args: tuple[Any, ...], _result: Any) -> int:
-    cost = tenth(args[0].cel_size() * 2)
-    return cost + (tenth(len(args[1])) if isinstance(args[1], str) else 0)
+    cost = string_scan_cost(args[0].cel_size() * 2)
+    return cost + (string_scan_cost(len(args[1])) if isinstance(args[1], str) else 0)
 
 
 def _network_cost(args: tuple[Any, ...], result: Any) -> int:
-    return _prefix_cost(args, result) + tenth(args[0].cel_size()) + 1
+    return _prefix_cost(args, result) + string_scan_cost(args[0].cel_size()) + 1
 
 
 def _contains_ip(cidr: CIDR, ip: IP) -> bool:

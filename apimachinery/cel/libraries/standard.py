@@ -6,34 +6,34 @@ from collections.abc import Callable
 from decimal import Decimal
 from typing import Any
 
-from apimachinery.cel import loops
-from apimachinery.cel.errors import CelError, CostExceeded, no_such_overload
+from apimachinery.cel import comprehensions
+from apimachinery.cel.errors import CelError, CostExceededError, no_such_overload
 from apimachinery.cel.library import Library
-from apimachinery.cel.moments import Duration, Timestamp, duration, parse_duration, parse_timestamp, timestamp
 from apimachinery.cel.regex import search
+from apimachinery.cel.time_values import Duration, Timestamp, duration, parse_duration, parse_timestamp, timestamp
 from apimachinery.cel.values import INT_MAX, INT_MIN, UINT_MAX, KeyedList, UInt, type_name, type_of
 from component_base.flags import parse_boolean
 
 STANDARD = Library()
 #: Longer lists are refused: upstream's cost model does not count joining two lists.
-LONGEST_LIST = 1_000_000
+MAX_LIST_LENGTH = 1_000_000
 
 
-def tenth(size: int) -> int:
+def string_scan_cost(size: int) -> int:
     """The cost of reading this many characters once."""
     return (size + 9) // 10
 
 
 def by_first(args: tuple[Any, ...], _result: Any) -> int:
-    return tenth(len(args[0]))
+    return string_scan_cost(len(args[0]))
 
 
 def by_both(args: tuple[Any, ...], _result: Any) -> int:
-    return tenth(len(args[0]) + len(args[1]))
+    return string_scan_cost(len(args[0]) + len(args[1]))
 
 
 def by_pattern(args: tuple[Any, ...], _result: Any) -> int:
-    return tenth(len(args[0]) + 1) * ((len(args[1]) + 3) // 4)
+    return string_scan_cost(len(args[0]) + 1) * ((len(args[1]) + 3) // 4)
 
 
 def can(parse: Callable[..., Any], *args: Any) -> bool:
@@ -94,8 +94,8 @@ def _arithmetic() -> None:
 
 
 def _join_lists(one: list[Any], other: list[Any]) -> list[Any]:
-    if len(one) + len(other) > LONGEST_LIST:
-        raise CostExceeded
+    if len(one) + len(other) > MAX_LIST_LENGTH:
+        raise CostExceededError
     return one.joined(other) if isinstance(one, KeyedList) else one + other
 
 
@@ -145,7 +145,7 @@ def _order() -> None:
     pairs += [(kind, kind) for kind in ("bool", "string", "bytes", "timestamp", "duration")]
     for sign, (name, fits) in signs.items():
         for one, other in pairs:
-            cost = (lambda args, _: tenth(min(map(len, args)))) if one in {"string", "bytes"} else 1
+            cost = (lambda args, _: string_scan_cost(min(map(len, args)))) if one in {"string", "bytes"} else 1
             identity = f"{name}_{one}" if one == other else f"{name}_{one}_{other}"
             STANDARD.function(f"{sign}({one}, {other}) -> bool", identity, cost)(
                 lambda left, right, fits=fits: fits(compare(left, right))
@@ -178,8 +178,10 @@ def _operators() -> None:
     ):
         STANDARD.function(signature, identity)(_never)
     STANDARD.function("@not_strictly_false(bool) -> bool", "not_strictly_false")(lambda value: value is not False)
-    STANDARD.function("cel.@mapInsert(map<A, B>, A, B) -> map<A, B>", "@mapInsert_map_key_value")(loops.insert)
-    STANDARD.function("cel.@mapInsert(map<A, B>, map<A, B>) -> map<A, B>", "@mapInsert_map_map")(loops.insert_all)
+    STANDARD.function("cel.@mapInsert(map<A, B>, A, B) -> map<A, B>", "@mapInsert_map_key_value")(comprehensions.insert)
+    STANDARD.function("cel.@mapInsert(map<A, B>, map<A, B>) -> map<A, B>", "@mapInsert_map_map")(
+        comprehensions.insert_all
+    )
 
 
 def _text() -> None:
@@ -188,7 +190,9 @@ def _text() -> None:
         STANDARD.function(f"size({kind}) -> int", f"size_{name}")(len)
         STANDARD.method(f"size({kind}) -> int", f"{name}_size")(len)
     STANDARD.method(
-        "contains(string, string) -> bool", "contains_string", lambda args, _: tenth(len(args[0])) * tenth(len(args[1]))
+        "contains(string, string) -> bool",
+        "contains_string",
+        lambda args, _: string_scan_cost(len(args[0])) * string_scan_cost(len(args[1])),
     )(lambda text, part: part in text)
     # Upstream's cost of these two depends on the text's length, although only its beginning or end is read.
     STANDARD.method("startsWith(string, string) -> bool", "starts_with_string", by_first)(str.startswith)

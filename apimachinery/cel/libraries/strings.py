@@ -3,7 +3,7 @@
 from itertools import groupby, islice
 from typing import Any
 
-from apimachinery.cel.errors import CelError, CostExceeded
+from apimachinery.cel.errors import CelError, CostExceededError
 from apimachinery.cel.libraries.formatting import formatted
 from apimachinery.cel.libraries.standard import by_first, by_pattern
 from apimachinery.cel.library import Library
@@ -12,7 +12,7 @@ from apimachinery.fields import ESCAPES
 
 STRINGS = Library()
 #: Longer results are refused: upstream's cost model does not count the size of results.
-LONGEST_TEXT = 10_000_000
+MAX_STRING_LENGTH = 10_000_000
 _ASCII_LOWER = str.maketrans("ABCDEFGHIJKLMNOPQRSTUVWXYZ", "abcdefghijklmnopqrstuvwxyz")
 _ASCII_UPPER = {value: key for key, value in _ASCII_LOWER.items()}
 _SPACE = (
@@ -67,8 +67,8 @@ def _find_last_from(text: str, part: str, offset: int) -> int:
 
 
 def _replace(text: str, old: str, new: str, count: int = -1) -> str:
-    if len(text) + text.count(old) * len(new) > LONGEST_TEXT:
-        raise CostExceeded
+    if len(text) + text.count(old) * len(new) > MAX_STRING_LENGTH:
+        raise CostExceededError
     return text.replace(old, new, count)
 
 
@@ -90,8 +90,8 @@ def _join(parts: list[Any], separator: str = "") -> str:
     for part in parts:
         if not isinstance(part, str):
             raise CelError(f"join: invalid input: {part}")
-    if sum(map(len, parts)) + len(parts) * len(separator) > LONGEST_TEXT:
-        raise CostExceeded
+    if sum(map(len, parts)) + len(parts) * len(separator) > MAX_STRING_LENGTH:
+        raise CostExceededError
     return separator.join(parts)
 
 

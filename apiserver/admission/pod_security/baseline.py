@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from apimachinery.fields import quote
-from apiserver.admission.pod_security.subject import Subject, Violation, containers, context, listed, plural
+from apiserver.admission.pod_security.checked_pod import CheckedPod, Violation, containers, context, listed, plural
 
 _CAPABILITIES = """\
 AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL MKNOD NET_BIND_SERVICE SETFCAP SETGID SETPCAP SETUID SYS_CHROOT"""
@@ -32,7 +32,7 @@ APPARMOR_ANNOTATION = "container.apparmor.security.beta.kubernetes.io/"
 HARMLESS = frozenset({"", "RuntimeDefault", "Localhost"})
 
 
-def app_armor(pod: Subject) -> Violation | None:
+def app_armor(pod: CheckedPod) -> Violation | None:
     who, values = pod.setters(lambda one: {(one.get("appArmorProfile") or {}).get("type") or ""} - HARMLESS)
     forbidden = sorted(
         f"{key}={quote(value)}"
@@ -47,7 +47,7 @@ def app_armor(pod: Subject) -> Violation | None:
     return Violation(reason, f"{who} must not set AppArmor profile type to {listed(shown)}") if who else None
 
 
-def capabilities(pod: Subject) -> Violation | None:
+def capabilities(pod: CheckedPod) -> Violation | None:
     names, values = pod.using(lambda one: added_capabilities(one) - CAPABILITIES)
     detail = f"{containers(names)} must not include {listed(values)} in securityContext.capabilities.add"
     return Violation("non-default capabilities", detail) if names else None
@@ -57,25 +57,25 @@ def added_capabilities(container: Mapping[str, Any]) -> set[str]:
     return set((context(container).get("capabilities") or {}).get("add") or ())
 
 
-def host_namespaces(pod: Subject) -> Violation | None:
+def host_namespaces(pod: CheckedPod) -> Violation | None:
     used = [f"{key}=true" for key in ("hostNetwork", "hostPID", "hostIPC") if pod.spec.get(key)]
     return Violation("host namespaces", ", ".join(used)) if used else None
 
 
-def host_paths(pod: Subject) -> Violation | None:
+def host_paths(pod: CheckedPod) -> Violation | None:
     names = [one["name"] for one in pod.spec.get("volumes") or () if one.get("hostPath") is not None]
     return (
         Violation("hostPath volumes", f"{plural('volume', 'volumes', len(names))} {listed(names)}") if names else None
     )
 
 
-def host_ports(pod: Subject) -> Violation | None:
+def host_ports(pod: CheckedPod) -> Violation | None:
     names, used = pod.using(lambda one: [str(p["hostPort"]) for p in one.get("ports") or () if p.get("hostPort")])
     uses, word = plural("uses", "use", len(names)), plural("hostPort", "hostPorts", len(used))
     return Violation("hostPort", f"{containers(names)} {uses} {word} {', '.join(used)}") if names else None
 
 
-def host_probes(pod: Subject) -> Violation | None:
+def host_probes(pod: CheckedPod) -> Violation | None:
     """Forbids `host` in probes and lifecycle hooks, because the kubelet sends them from the node's network."""
     names, hosts = pod.using(lambda one: list(_hosts(one)))
     if pod.minor < 34 or not names:
@@ -95,23 +95,23 @@ def _hosts(container: Mapping[str, Any]) -> Iterator[str]:
                 yield host
 
 
-def privileged(pod: Subject) -> Violation | None:
+def privileged(pod: CheckedPod) -> Violation | None:
     names = pod.names(lambda one: context(one).get("privileged"))
     detail = f"{containers(names)} must not set securityContext.privileged=true"
     return Violation("privileged", detail) if names else None
 
 
-def proc_mount(pod: Subject) -> Violation | None:
+def proc_mount(pod: CheckedPod) -> Violation | None:
     return None if pod.in_user_namespace else unmasked_proc(pod)
 
 
-def unmasked_proc(pod: Subject) -> Violation | None:
+def unmasked_proc(pod: CheckedPod) -> Violation | None:
     names, values = pod.using(lambda one: {context(one).get("procMount") or "Default"} - {"Default"})
     detail = f"{containers(names)} must not set securityContext.procMount to {listed(values)}"
     return Violation("procMount", detail) if names else None
 
 
-def se_linux(pod: Subject) -> Violation | None:
+def se_linux(pod: CheckedPod) -> Violation | None:
     def faults(security: Mapping[str, Any]) -> list[str]:
         options = security.get("seLinuxOptions")
         if options is None:
@@ -128,19 +128,19 @@ def se_linux(pod: Subject) -> Violation | None:
     return Violation("seLinuxOptions", detail) if who else None
 
 
-def seccomp(pod: Subject) -> Violation | None:
+def seccomp(pod: CheckedPod) -> Violation | None:
     who, values = pod.setters(lambda one: {(one.get("seccompProfile") or {}).get("type") or ""} - HARMLESS)
     detail = f"{who} must not set securityContext.seccompProfile.type to {listed(values)}"
     return Violation("seccompProfile", detail) if who else None
 
 
-def sysctls(pod: Subject) -> Violation | None:
+def sysctls(pod: CheckedPod) -> Violation | None:
     names = [one["name"] for one in pod.security.get("sysctls") or ()]
     forbidden = [name for name in names if SYSCTLS.get(name, pod.minor + 1) > pod.minor]
     return Violation("forbidden sysctls", ", ".join(forbidden)) if forbidden else None
 
 
-def windows_host_process(pod: Subject) -> Violation | None:
+def windows_host_process(pod: CheckedPod) -> Violation | None:
     who, _ = pod.setters(lambda one: ["hostProcess"] if (one.get("windowsOptions") or {}).get("hostProcess") else [])
     detail = f"{who} must not set securityContext.windowsOptions.hostProcess=true"
     return Violation("hostProcess", detail) if who else None

@@ -15,14 +15,14 @@ from typing import Literal, NamedTuple
 
 from apimachinery import Obj, errors
 from apimachinery.fields import FieldError, Path, invalid, quote
-from apiserver.admission.chain import CORE, Parts, Plugin, refuse
+from apiserver.admission.chain import CORE, Plugin, PluginDependencies, admission_denied
 from apiserver.admission.pod_security import baseline, restricted
-from apiserver.admission.pod_security.subject import Subject, Violation
-from apiserver.ports import AdmissionRequest
-from component_base.tallies import Counter
-from component_base.turns import next_turn
+from apiserver.admission.pod_security.checked_pod import CheckedPod, Violation
+from apiserver.interfaces import AdmissionRequest
+from component_base.metric_types import Counter
+from component_base.time_slicing import next_time_slice
 from kinds.resources import require
-from serving.config_file import Strict, decode
+from serving.config_file import StrictConfig, decode
 from serving.version import VERSION
 
 #: Keys in the audit log.
@@ -35,7 +35,7 @@ _evaluations = Counter(
     ("decision", "policy_level", "policy_version", "mode", *_REQUEST),
 )
 _exemptions = Counter("pod_security_exemptions_total", "Pods and templates of exempt users or namespaces", _REQUEST)
-MOST_PODS = 3000  # how many pods of a namespace are checked when its labels change
+MAX_PODS_CHECKED = 3000  # how many pods of a namespace are checked when its labels change
 #: where a kind keeps the template of its pods
 TEMPLATES: Mapping[tuple[str, str], tuple[str, ...]] = {
     (CORE, "podtemplates"): ("template",),
@@ -55,7 +55,7 @@ class PodSecurity(Plugin):
     #: Those through which containers, or what they may do, can change.
     subresources = frozenset({"", "ephemeralcontainers", "resize"})
 
-    def __init__(self, parts: Parts) -> None:
+    def __init__(self, parts: PluginDependencies) -> None:
         super().__init__(parts)
         self._defaults, self._exempt = PodSecurityLevels(), Exemptions()
 
@@ -65,7 +65,7 @@ class PodSecurity(Plugin):
         chosen = decode(data, "PodSecurityConfiguration", versions, PodSecurityConfiguration, group)
         labels = {f"{PREFIX}{key}": value for key, value in chosen.defaults.items() if value}
         found: list[FieldError] = []
-        self._defaults = PodSecurityLevels(*(_standard(labels, mode, found, Standard()) for mode in MODES))
+        self._defaults = PodSecurityLevels(*(_standard(labels, mode, found, LevelVersion()) for mode in MODES))
         self._exempt = chosen.exemptions
         if found:
             raise ValueError(f"defaults: {found[0].body()}")
@@ -87,16 +87,16 @@ class PodSecurity(Plugin):
             request.annotations[ENFORCED] = str(policy.enforce)
             if not policy.is_void and request.old is not None and not _differs(pod, request.old):
                 return
-            denial = violated(pod, policy.enforce)
+            denial = violation_message(pod, policy.enforce)
             _count(request, "deny" if denial else "allow", "enforce", policy.enforce)
             if policy.is_void:
                 return
-        if violation := violated(pod, policy.audit):
+        if violation := violation_message(pod, policy.audit):
             _count(request, "deny", "audit", policy.audit)
             request.annotations[VIOLATIONS] = f"would violate {violation}"
         if denial:
-            raise refuse(request, f"violates {denial}")
-        if violation := violated(pod, policy.warn):
+            raise admission_denied(request, f"violates {denial}")
+        if violation := violation_message(pod, policy.warn):
             _count(request, "deny", "warn", policy.warn)
             request.warnings.append(f"would violate {violation}")
 
@@ -129,19 +129,19 @@ class PodSecurity(Plugin):
         if before is not None:
             request.warnings += await self._pods_that_violate(namespace["metadata"]["name"], policy.enforce)
 
-    async def _pods_that_violate(self, namespace: str, standard: Standard) -> list[str]:
+    async def _pods_that_violate(self, namespace: str, standard: LevelVersion) -> list[str]:
         count, pods = self._objects.lazily(require("v1", "pods"), namespace)
         by_reason: dict[str, list[str]] = {}
-        for number, pod in enumerate(islice(pods, MOST_PODS), 1):
+        for number, pod in enumerate(islice(pods, MAX_PODS_CHECKED), 1):
             if number % 20 == 0:
-                await next_turn()
+                await next_time_slice()
             found = violations(pod, standard)
             if found and pod["spec"].get("runtimeClassName") not in self._exempt.runtimeClasses:
                 reason = ", ".join(one.reason for one in found)
                 by_reason.setdefault(reason, []).append(pod["metadata"]["name"])
         warnings = []
-        if count > MOST_PODS:
-            seen = f"the first {MOST_PODS} of {count} existing pods"
+        if count > MAX_PODS_CHECKED:
+            seen = f"the first {MAX_PODS_CHECKED} of {count} existing pods"
             warnings.append(f"new PodSecurity enforce level only checked against {seen}")
         if by_reason:
             warnings.append(
@@ -151,23 +151,23 @@ class PodSecurity(Plugin):
         return warnings + sorted(f"{_counted(sorted(names))}: {reason}" for reason, names in by_reason.items())
 
 
-def violations(pod: Obj, standard: Standard) -> list[Violation]:
+def violations(pod: Obj, standard: LevelVersion) -> list[Violation]:
     """Returns the violations of a Pod Security Standard by a pod or pod template."""
     if standard.level == "privileged":
         return []
-    subject = Subject(pod, standard.minor)
+    subject = CheckedPod(pod, standard.minor)
     checks = baseline.CHECKS if standard.level == "baseline" else restricted.CHECKS
     return [found for check in checks if (found := check(subject)) is not None]
 
 
-def violated(pod: Obj, standard: Standard) -> str:
+def violation_message(pod: Obj, standard: LevelVersion) -> str:
     """Returns a message naming the Pod Security level and the pod's violations, or "" if the pod complies."""
     found = violations(pod, standard)
     summary = ", ".join(f"{one.reason} ({one.detail})" if one.detail else one.reason for one in found)
     return summary and f"PodSecurity {quote(str(standard))}: {summary}"
 
 
-def _count(request: AdmissionRequest, decision: str, mode: str, standard: Standard) -> None:
+def _count(request: AdmissionRequest, decision: str, mode: str, standard: LevelVersion) -> None:
     level, _, version = str(standard).partition(":")
     if level == "privileged":
         version = "latest"  # it is the same in all
@@ -181,8 +181,8 @@ def _about(request: AdmissionRequest) -> tuple[str, str, str]:
     return request.operation.value.lower(), resource, request.subresource
 
 
-def _tightened(before: Standard, after: Standard) -> bool:
-    if after in (before, Standard()) or after.level == "privileged":
+def _tightened(before: LevelVersion, after: LevelVersion) -> bool:
+    if after in (before, LevelVersion()) or after.level == "privileged":
         return False
     return before.minor != after.minor or after.strictness > before.strictness
 
@@ -210,7 +210,7 @@ _VERSION = re.compile(r"v1\.(0|[1-9][0-9]*)")
 
 
 @dataclass(frozen=True, slots=True)
-class Standard:
+class LevelVersion:
     """A Pod Security level as it was defined in Kubernetes 1.`minor`."""
 
     level: str = "privileged"
@@ -227,9 +227,9 @@ class Standard:
 class PodSecurityLevels(NamedTuple):
     """The level and version of each Pod Security mode: enforce, audit and warn."""
 
-    enforce: Standard = Standard()
-    audit: Standard = Standard()
-    warn: Standard = Standard()
+    enforce: LevelVersion = LevelVersion()
+    audit: LevelVersion = LevelVersion()
+    warn: LevelVersion = LevelVersion()
 
     @property
     def is_void(self) -> bool:
@@ -239,13 +239,13 @@ class PodSecurityLevels(NamedTuple):
 DefaultKey = Literal["enforce", "enforce-version", "audit", "audit-version", "warn", "warn-version"]
 
 
-class Exemptions(Strict, frozen=True):
+class Exemptions(StrictConfig, frozen=True):
     usernames: tuple[str, ...] = ()
     namespaces: tuple[str, ...] = ()
     runtimeClasses: tuple[str, ...] = ()
 
 
-class PodSecurityConfiguration(Strict, frozen=True):
+class PodSecurityConfiguration(StrictConfig, frozen=True):
     """The plugin's part of the file of `--admission-control-config-file`."""
 
     apiVersion: str
@@ -272,7 +272,7 @@ def policy_of(labels: Mapping[str, str], defaults: PodSecurityLevels) -> tuple[P
     return PodSecurityLevels(enforce, audit, warn), found
 
 
-def _standard(labels: Mapping[str, str], mode: str, found: list[FieldError], standard: Standard) -> Standard:
+def _standard(labels: Mapping[str, str], mode: str, found: list[FieldError], standard: LevelVersion) -> LevelVersion:
     level = labels.get(f"{PREFIX}{mode}")
     if level is not None:
         if level not in LEVELS:

@@ -1,14 +1,22 @@
 """The checks of the restricted Pod Security Standard, for hardened pods. Some replace baseline checks."""
 
 from apiserver.admission.pod_security import baseline
-from apiserver.admission.pod_security.subject import Check, Subject, Violation, containers, context, listed, plural
+from apiserver.admission.pod_security.checked_pod import (
+    Check,
+    CheckedPod,
+    Violation,
+    containers,
+    context,
+    listed,
+    plural,
+)
 
 _VOLUMES = """\
 configMap csi downwardAPI emptyDir ephemeral image persistentVolumeClaim projected secret"""
 VOLUMES = frozenset(_VOLUMES.split())
 
 
-def privilege_escalation(pod: Subject) -> Violation | None:
+def privilege_escalation(pod: CheckedPod) -> Violation | None:
     if pod.on_windows or pod.minor < 8:
         return None
     names = pod.names(lambda one: context(one).get("allowPrivilegeEscalation") is not False)
@@ -16,7 +24,7 @@ def privilege_escalation(pod: Subject) -> Violation | None:
     return Violation("allowPrivilegeEscalation != false", detail) if names else None
 
 
-def capabilities(pod: Subject) -> Violation | None:
+def capabilities(pod: CheckedPod) -> Violation | None:
     if pod.on_windows:
         return None
     if pod.minor < 22:
@@ -31,7 +39,7 @@ def capabilities(pod: Subject) -> Violation | None:
     return Violation("unrestricted capabilities", "; ".join(details)) if details else None
 
 
-def volumes(pod: Subject) -> Violation | None:
+def volumes(pod: CheckedPod) -> Violation | None:
     bad = {}
     for volume in pod.spec.get("volumes") or ():
         kinds = [key for key, value in volume.items() if key != "name" and value is not None]
@@ -46,7 +54,7 @@ def volumes(pod: Subject) -> Violation | None:
     return Violation("restricted volume types", f"{names} {uses} {word} {listed(kinds_used)}")
 
 
-def run_as_non_root(pod: Subject) -> Violation | None:
+def run_as_non_root(pod: CheckedPod) -> Violation | None:
     if pod.in_user_namespace:
         return None
     own = pod.security.get("runAsNonRoot")
@@ -58,14 +66,14 @@ def run_as_non_root(pod: Subject) -> Violation | None:
     return Violation("runAsNonRoot != true", detail) if who or implicit else None
 
 
-def run_as_user(pod: Subject) -> Violation | None:
+def run_as_user(pod: CheckedPod) -> Violation | None:
     if pod.minor < 23 or pod.in_user_namespace:
         return None
     who, _ = pod.setters(lambda one: ["0"] if one.get("runAsUser") == 0 else [])
     return Violation("runAsUser=0", f"{who} must not set runAsUser=0") if who else None
 
 
-def seccomp(pod: Subject) -> Violation | None:
+def seccomp(pod: CheckedPod) -> Violation | None:
     if pod.on_windows:
         return None
     found = baseline.seccomp(pod)

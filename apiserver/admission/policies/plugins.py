@@ -7,19 +7,19 @@ costs one dictionary lookup.
 from typing import Any, ClassVar
 
 from apimachinery import Obj
-from apiserver.admission.chain import Parts, Plugin
-from apiserver.admission.policies.store import Store
-from apiserver.admission.seen_objects import Turn
-from apiserver.ports import AdmissionRequest, Operation
+from apiserver.admission.chain import Plugin, PluginDependencies
+from apiserver.admission.policies.store import PolicyStore
+from apiserver.admission.versioned_objects import ReinvocationState
+from apiserver.interfaces import AdmissionRequest, Operation
 
 
 class _Policies(Plugin):
     told_by: ClassVar[tuple[str, str]]
     subresources = None
 
-    def __init__(self, parts: Parts) -> None:
+    def __init__(self, parts: PluginDependencies) -> None:
         super().__init__(parts)
-        self._store: Store[Any] = Store(parts.objects, parts.catalog, self.told_by[1], self._compiled)
+        self._store: PolicyStore[Any] = PolicyStore(parts.objects, parts.catalog, self.told_by[1], self._compiled)
         self.listeners = self._store.listeners
 
     def _compiled(self, obj: Obj) -> Any:
@@ -58,6 +58,6 @@ class MutatingPolicies(_Policies):
         if self._store.candidates(request)[0]:
             from apiserver.admission.policies.mutating import mutate
 
-            turn: Turn = request.memory.setdefault(self.name, Turn())
+            turn: ReinvocationState = request.memory.setdefault(self.name, ReinvocationState())
             turn.begin(request)
             await mutate(self._store, self._authorizer, request, turn)

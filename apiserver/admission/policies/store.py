@@ -11,18 +11,18 @@ from typing import TYPE_CHECKING, Generic, TypeVar
 from apimachinery import Obj
 from apimachinery.resources import ResourceInfo
 from apimachinery.selectors import from_label_selector
-from apiserver.admission.seen_objects import in_namespace, labels_of, selects
+from apiserver.admission.versioned_objects import in_namespace, labels_of, selects
 from apiserver.catalog import Catalog
-from apiserver.ports import AdmissionRequest, Objects
+from apiserver.interfaces import AdmissionRequest, Objects
 from apiserver.registry.versions import from_stored
-from apiserver.webhooks.hooks import (
+from apiserver.webhooks.matching import (
     POLICY_KINDS,
     REGISTRATION,
-    Asked,
-    asked_of,
+    RuleAttributes,
     equivalents,
     matches,
     rank,
+    rule_attributes,
     selector_of,
 )
 from kinds.resources import require
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 _REVIEWS = ("authentication.k8s.io", "authorization.k8s.io")
 
 
-class Constraints:
+class MatchResources:
     """`matchConstraints` of a policy or `matchResources` of a binding."""
 
     def __init__(self, given: Obj) -> None:
@@ -46,13 +46,13 @@ class Constraints:
 
     def seen(self, request: AdmissionRequest, others: Sequence[ResourceInfo]) -> ResourceInfo | None:
         """The version of the resource in which the rules match; None if they do not. Ignores selectors."""
-        attributes = asked_of(request)
+        attributes = rule_attributes(request)
         if self._ruled(self.excluded, attributes, request.name, others) is not None:
             return None
         return self._ruled(self.rules, attributes, request.name, others) if self.rules else attributes.info
 
     def _ruled(
-        self, rules: tuple[Obj, ...], attributes: Asked, name: str, others: Sequence[ResourceInfo]
+        self, rules: tuple[Obj, ...], attributes: RuleAttributes, name: str, others: Sequence[ResourceInfo]
     ) -> ResourceInfo | None:
         for info in (attributes.info, *(others if self.equivalent else ())):
             for rule in rules:
@@ -61,7 +61,7 @@ class Constraints:
                     return info
         return None
 
-    def may_concern(self, attributes: Asked, others: Sequence[ResourceInfo]) -> bool:
+    def may_concern(self, attributes: RuleAttributes, others: Sequence[ResourceInfo]) -> bool:
         """Whether any rule matches, ignoring resource names; the result is cached for each kind of request."""
         if not self.rules:
             return True
@@ -76,7 +76,7 @@ class CompiledPolicy:
         self.rank = rank(obj)
         self.name = self.rank[1]
         self.spec: Obj = obj["spec"]
-        self.constraints = Constraints(self.spec.get("matchConstraints") or {})
+        self.constraints = MatchResources(self.spec.get("matchConstraints") or {})
         self.fails = self.spec.get("failurePolicy") != "Ignore"
         self.param_kind: Obj | None = self.spec.get("paramKind")
 
@@ -87,12 +87,12 @@ class CompiledPolicy:
         return MatchConditions(self.spec.get("matchConditions") or (), params=self.param_kind is not None)
 
 
-class Binding:
+class PolicyBinding:
     """An admission policy binding: its matchResources, paramRef and validationActions."""
 
     def __init__(self, name: str, spec: Obj) -> None:
         self.name = name
-        self.constraints = Constraints(spec.get("matchResources") or {})
+        self.constraints = MatchResources(spec.get("matchResources") or {})
         self.param_ref: Obj | None = spec.get("paramRef")
         self.actions: tuple[str, ...] = tuple(spec.get("validationActions") or ())
 
@@ -107,17 +107,17 @@ class Invocation(Generic[P]):
     """
 
     policy: P
-    binding: Binding | None
+    binding: PolicyBinding | None
     seen: ResourceInfo
     params: Obj | None = None
     problem: str = ""
 
 
-class _Problem(Exception):
+class _BindingError(Exception):
     """A binding cannot be used as it is."""
 
 
-class Store(Generic[P]):
+class PolicyStore(Generic[P]):
     """An index of the admission policies of the resource `plural` and their bindings. `make` compiles a policy."""
 
     def __init__(self, objects: Objects, catalog: Catalog, plural: str, make: Callable[[Obj], P]) -> None:
@@ -126,7 +126,7 @@ class Store(Generic[P]):
         self._make = make
         self._policies: dict[tuple[bool, str], P] = {}
         #: Keyed by the policy's rank. Static bindings bind only static policies, and API bindings only API policies.
-        self._bindings: dict[tuple[bool, str], dict[str, Binding]] = {}
+        self._bindings: dict[tuple[bool, str], dict[str, PolicyBinding]] = {}
         self._known: dict[tuple[object, ...], tuple[tuple[P, ...], tuple[ResourceInfo, ...]]] = {}
         self._generation = -1
         self.listeners = {plural: self._policy, f"{plural.removesuffix('policies')}policybindings": self._binding}
@@ -150,7 +150,7 @@ class Store(Generic[P]):
             self._bindings.get((of_api, old["spec"]["policyName"]), {}).pop(name, None)
         if new is not None:
             of_api, name = rank(new)
-            self._bindings.setdefault((of_api, new["spec"]["policyName"]), {})[name] = Binding(name, new["spec"])
+            self._bindings.setdefault((of_api, new["spec"]["policyName"]), {})[name] = PolicyBinding(name, new["spec"])
 
     def candidates(self, request: AdmissionRequest) -> tuple[tuple[P, ...], tuple[ResourceInfo, ...]]:
         """The policies whose rules match, in the order of their ranks, and the other versions of the resource."""
@@ -159,7 +159,7 @@ class Store(Generic[P]):
         if self._generation != self._catalog.generation:
             self._known.clear()
             self._generation = self._catalog.generation
-        attributes = asked_of(request)
+        attributes = rule_attributes(request)
         info = attributes.info
         key = (
             info.group,
@@ -203,14 +203,14 @@ class Store(Generic[P]):
                     continue
                 try:
                     found = await self._params(params_of, binding.param_ref, request)
-                except _Problem as problem:
+                except _BindingError as problem:
                     yield Invocation(policy, binding, seen, problem=f"failed to configure binding: {problem}")
                     continue
                 for params in found:
                     yield Invocation(policy, binding, seen, params)
 
     async def _matching(
-        self, constraints: Constraints, request: AdmissionRequest, others: Sequence[ResourceInfo]
+        self, constraints: MatchResources, request: AdmissionRequest, others: Sequence[ResourceInfo]
     ) -> ResourceInfo | None:
         seen = constraints.seen(request, others)
         if seen is None or not selects(constraints.objects, request):
@@ -220,14 +220,16 @@ class Store(Generic[P]):
     async def _params(
         self, info: ResourceInfo | None, ref: Obj | None, request: AdmissionRequest
     ) -> Sequence[Obj | None]:
-        """All parameters that a binding names; the policy is evaluated once with each. Raises _Problem."""
+        """All parameters that a binding names; the policy is evaluated once with each. Raises _BindingError."""
         if info is None or ref is None:
             return (None,)
         namespace = str(ref.get("namespace") or (request.namespace if info.namespaced else ""))
         if namespace and not info.namespaced:
-            raise _Problem("paramRef.namespace must not be provided for a cluster-scoped `paramKind`")
+            raise _BindingError("paramRef.namespace must not be provided for a cluster-scoped `paramKind`")
         if info.namespaced and not namespace:
-            raise _Problem("cannot use namespaced paramRef in policy binding that matches cluster-scoped resources")
+            raise _BindingError(
+                "cannot use namespaced paramRef in policy binding that matches cluster-scoped resources"
+            )
         name, selector = ref.get("name"), ref.get("selector")
         found: list[Obj | None] = []
         if name:
@@ -240,7 +242,7 @@ class Store(Generic[P]):
             listed = self.objects.list(info, namespace)
             found = [from_stored(info, one) for one in listed if wanted.matches(labels_of(one))]
         else:
-            raise _Problem("one of name or selector must be provided")
+            raise _BindingError("one of name or selector must be provided")
         if not found and ref.get("parameterNotFoundAction") == "Deny":
-            raise _Problem("no params found for policy binding with `Deny` parameterNotFoundAction")
+            raise _BindingError("no params found for policy binding with `Deny` parameterNotFoundAction")
         return found

@@ -11,14 +11,19 @@ import orjson
 from apimachinery import Obj
 from apimachinery.cel import types
 from apimachinery.cel.environment import Budget
-from apimachinery.cel.errors import CelError, OutOfBudget
+from apimachinery.cel.errors import CelError, OutOfBudgetError
 from apimachinery.errors import StatusError
-from apiserver.admission.chain import refuse
-from apiserver.admission.policies.bindings import Answers, Bindings, bindings_of, settled
-from apiserver.admission.policies.store import CompiledPolicy, Invocation, Store
-from apiserver.ports import AdmissionRequest, Authorizer
-from kinds.admissionregistration.expressions.composition import Expressions
-from kinds.admissionregistration.expressions.conditions import Compiled
+from apiserver.admission.chain import admission_denied
+from apiserver.admission.policies.cel_variables import (
+    AuthorizerCache,
+    CelVariables,
+    bindings_of,
+    evaluate_with_authorizer,
+)
+from apiserver.admission.policies.store import CompiledPolicy, Invocation, PolicyStore
+from apiserver.interfaces import AdmissionRequest, Authorizer
+from kinds.admissionregistration.expressions.composition import CompositedCompiler
+from kinds.admissionregistration.expressions.conditions import CompilationResult
 
 log = logging.getLogger(__name__)
 
@@ -26,7 +31,7 @@ LONGEST_MESSAGE = 5 * 1024
 LONGEST_ANNOTATION = 10 * 1024
 FAILURES = "validation.policy.admission.k8s.io/validation_failure"
 #: So many are in the annotation, which makes about 10 KB.
-MOST_FAILURES = 50
+MAX_AUDITED_FAILURES = 50
 _CODES = {"Forbidden": 403, "Unauthorized": 401, "RequestEntityTooLarge": 413}
 
 
@@ -54,7 +59,7 @@ class ValidatingPolicy(CompiledPolicy):
     def programs(self) -> "_Programs":
         return _Programs(self.spec)
 
-    def judge(self, known: Bindings) -> PolicyResult:
+    def judge(self, known: CelVariables) -> PolicyResult:
         """Evaluates the policy's match conditions, validations and audit annotations.
 
         May raise `Undecided`; the caller then fetches the authorization decision and calls again.
@@ -70,7 +75,7 @@ class ValidatingPolicy(CompiledPolicy):
         bound = programs.expressions.bound(known.plus, budget)
         try:
             found = [_result(one, bound, budget) for one in programs.validations]
-        except OutOfBudget as error:
+        except OutOfBudgetError as error:
             return PolicyResult([self._failed(str(error))])
         for index, result in enumerate(found):
             verdict.decisions.append(self._decision(index, result, bound, budget))
@@ -91,7 +96,7 @@ class ValidatingPolicy(CompiledPolicy):
         if expression is not None:
             try:
                 message = str(expression.run(bound, budget)).strip()
-            except OutOfBudget as error:
+            except OutOfBudgetError as error:
                 return self._failed(f"failed messageExpression: {error}")
             except CelError as error:
                 log.debug("messageExpression of policy %s: %s", self.name, error)
@@ -101,7 +106,7 @@ class ValidatingPolicy(CompiledPolicy):
         reason = str(raw.get("reason") or "Invalid")
         return PolicyDecision(message or f"failed expression: {raw['expression'].strip()}", reason)
 
-    def _annotate(self, known: Bindings, verdict: PolicyResult) -> None:
+    def _annotate(self, known: CelVariables, verdict: PolicyResult) -> None:
         programs, budget = self.programs, Budget()
         if not programs.annotations:
             return
@@ -109,7 +114,7 @@ class ValidatingPolicy(CompiledPolicy):
         for raw, one in zip(self.spec["auditAnnotations"], programs.annotations, strict=True):
             try:
                 value = _result(one, bound, budget)
-            except OutOfBudget as error:
+            except OutOfBudgetError as error:
                 verdict.decisions = [self._failed(str(error))]
                 return
             if isinstance(value, CelError):
@@ -119,13 +124,13 @@ class ValidatingPolicy(CompiledPolicy):
                 verdict.annotations[raw["key"]] = value.strip()[:LONGEST_ANNOTATION]
 
 
-def _result(one: Compiled | None, bound: Mapping[str, Any], budget: Budget) -> Any:
-    """The value, or the CelError that came instead. Raises OutOfBudget."""
+def _result(one: CompilationResult | None, bound: Mapping[str, Any], budget: Budget) -> Any:
+    """The value, or the CelError that came instead. Raises OutOfBudgetError."""
     if one is None:
         return None
     try:
         return one.run(bound, budget)
-    except OutOfBudget:
+    except OutOfBudgetError:
         raise
     except CelError as error:
         return error
@@ -133,7 +138,7 @@ def _result(one: Compiled | None, bound: Mapping[str, Any], budget: Budget) -> A
 
 class _Programs:
     def __init__(self, spec: Obj) -> None:
-        self.expressions = Expressions(spec)
+        self.expressions = CompositedCompiler(spec)
         validations, annotations = spec.get("validations") or (), spec.get("auditAnnotations") or ()
         compile_all = self.expressions.compile
         self.validations = compile_all([one["expression"] for one in validations], (types.BOOL,))
@@ -143,19 +148,19 @@ class _Programs:
         self.annotations = compile_all(values, (types.STRING, types.NULL), authorizer=False)
 
 
-async def validate(store: Store[ValidatingPolicy], authorizer: Authorizer, request: AdmissionRequest) -> None:
+async def validate(store: PolicyStore[ValidatingPolicy], authorizer: Authorizer, request: AdmissionRequest) -> None:
     """Evaluates all matching ValidatingAdmissionPolicies. Raises StatusError for the first denial."""
     denials: list[tuple[Invocation[ValidatingPolicy], PolicyDecision]] = []
     annotations: dict[str, list[str]] = {}
     audited: list[Obj] = []
-    answers = Answers(authorizer)
+    answers = AuthorizerCache(authorizer)
     async for invocation in store.invocations(request):
         if invocation.problem:
             if invocation.policy.fails:
                 denials.append((invocation, PolicyDecision(invocation.problem)))
             continue
         known = await bindings_of(invocation, request, answers, store.objects)
-        verdict = await settled(partial(invocation.policy.judge, known), answers)
+        verdict = await evaluate_with_authorizer(partial(invocation.policy.judge, known), answers)
         denials += _act(invocation, verdict, request, audited)
         for key, value in verdict.annotations.items():
             values = annotations.setdefault(f"{invocation.policy.name}/{key}", [])
@@ -163,7 +168,7 @@ async def validate(store: Store[ValidatingPolicy], authorizer: Authorizer, reque
                 values.append(value)
     request.annotations.update({key: ", ".join(values) for key, values in annotations.items()})
     if audited:
-        request.annotations[FAILURES] = orjson.dumps(audited[:MOST_FAILURES]).decode()
+        request.annotations[FAILURES] = orjson.dumps(audited[:MAX_AUDITED_FAILURES]).decode()
     if denials:
         raise _denial(request, *denials[0])
 
@@ -203,7 +208,7 @@ def _denial(
     if invocation.binding is not None:
         what += f" with binding '{invocation.binding.name}'"
     message = f"{what} denied request: {decision.message}"
-    found = refuse(request, message)
+    found = admission_denied(request, message)
     reason = decision.reason or "Invalid"
     details = {**(found.details or {}), "causes": [{"message": message}]}
     return StatusError(_CODES.get(reason, 422), reason, found.message, details)

@@ -5,15 +5,15 @@ from typing import Any
 
 from apimachinery.cel.environment import Budget, Program
 from apimachinery.cel.errors import CelError
-from apiserver.authn.chain import TokenRefused
+from apiserver.authn.chain import InvalidTokenError
 from apiserver.authn.oidc.configuration import JwtAuthenticator, compiled
-from apiserver.ports import User
+from apiserver.interfaces import User
 from serving.client_certificates import CREDENTIAL_ID
 
 Claims = Mapping[str, Any]
 
 
-class Mapper:
+class ClaimMapper:
     def __init__(self, chosen: JwtAuthenticator) -> None:
         self._chosen = chosen
         self._mappings = maps = chosen.claimMappings
@@ -27,7 +27,7 @@ class Mapper:
         self._user_rules = [(compiled(one.expression, True), one.message) for one in chosen.userValidationRules]
 
     def user(self, claims: Claims) -> User:
-        """Applies the claim mappings and validation rules, and returns the user. Raises `TokenRefused`."""
+        """Applies the claim mappings and validation rules, and returns the user. Raises `InvalidTokenError`."""
         seen = {"claims": _numbers(claims)}  # the claims in the form that expressions see
         name = self._name(claims, seen)
         groups = self._group_names(claims, seen)
@@ -35,7 +35,7 @@ class Mapper:
         user = User(name, groups, uid, self._more(claims, seen))
         for rule in self._chosen.claimValidationRules:
             if rule.claim and (rule.claim not in claims or _text(claims, rule.claim) != rule.requiredValue):
-                raise TokenRefused(f"oidc: the claim {rule.claim} must be {rule.requiredValue}")
+                raise InvalidTokenError(f"oidc: the claim {rule.claim} must be {rule.requiredValue}")
         _check(self._claim_rules, seen)
         extra = {key: list(values) for key, values in user.extra.items()}
         _check(self._user_rules, {"user": {"username": name, "uid": uid, "groups": list(groups), "extra": extra}})
@@ -45,11 +45,11 @@ class Mapper:
         if self._username is not None:
             if found := _run_for_text(self._username, seen):
                 return found
-            raise TokenRefused("oidc: the expression for the username gives an empty one")
+            raise InvalidTokenError("oidc: the expression for the username gives an empty one")
         wanted = self._mappings.username
         name = _text(claims, wanted.claim)
         if wanted.claim == "email" and claims.get("email_verified", True) is not True:
-            raise TokenRefused("oidc: email not verified")
+            raise InvalidTokenError("oidc: email not verified")
         return (wanted.prefix or "") + name
 
     def _group_names(self, claims: Claims, seen: Claims) -> tuple[str, ...]:
@@ -74,27 +74,27 @@ def _run(program: Program, seen: Claims) -> Any:
     try:
         return program.run(seen, Budget())
     except CelError as error:
-        raise TokenRefused(f"oidc: expression '{program.text}' resulted in error: {error}") from None
+        raise InvalidTokenError(f"oidc: expression '{program.text}' resulted in error: {error}") from None
 
 
 def _run_for_text(program: Program, seen: Claims) -> str:
     found = _run(program, seen)
     if not isinstance(found, str):
-        raise TokenRefused(f"oidc: expression '{program.text}' must return a string")
+        raise InvalidTokenError(f"oidc: expression '{program.text}' must return a string")
     return found
 
 
 def _check(rules: Sequence[tuple[Program, str]], seen: Claims) -> None:
     for program, message in rules:
         if _run(program, seen) is not True:
-            raise TokenRefused(f"oidc: validation expression '{program.text}' failed: {message}")
+            raise InvalidTokenError(f"oidc: validation expression '{program.text}' failed: {message}")
 
 
 def _texts(found: Any, source: str) -> list[str]:
     """A text or a list of them."""
     listed = [] if found is None else found if isinstance(found, list) else [found]
     if not all(isinstance(one, str) for one in listed):
-        raise TokenRefused(f"oidc: {source} must be a string or a list of strings")
+        raise InvalidTokenError(f"oidc: {source} must be a string or a list of strings")
     return listed
 
 
@@ -103,7 +103,7 @@ def _text(claims: Claims, name: str) -> str:
     if not name:
         return ""
     if name not in claims or not isinstance(found := claims[name], str | None):
-        raise TokenRefused(f"oidc: the claim {name} is missing, or no string")
+        raise InvalidTokenError(f"oidc: the claim {name} is missing, or no string")
     return found or ""
 
 

@@ -16,10 +16,10 @@ from apimachinery.cel.environment import Environment, Program
 from apimachinery.cel.errors import CelCompileError
 from apimachinery.cel.types import ObjectTypes
 from apimachinery.fields import Path, aggregate
-from kinds.custom.rules.declared import unescape
+from kinds.custom.rules.decl_types import unescape
 from kinds.parts import metadata
 from serving import config_file
-from serving.config_file import Strict
+from serving.config_file import StrictConfig
 
 KIND, VERSIONS = "AuthenticationConfiguration", ("v1", "v1beta1", "v1alpha1")
 _RESERVED = (".kubernetes.io", ".k8s.io")
@@ -73,12 +73,12 @@ def _check_choice(claim: str, expression: str, is_condition: bool = False) -> No
         compiled(expression, is_condition=is_condition)
 
 
-def _refuse_duplicates(field: str, values: Sequence[str]) -> None:
+def _reject_duplicates(field: str, values: Sequence[str]) -> None:
     if len(set(values)) < len(values):
         raise ValueError(f"{field} has the same twice")
 
 
-class Issuer(Strict, frozen=True, kw_only=True):
+class Issuer(StrictConfig, frozen=True, kw_only=True):
     url: Url
     discoveryURL: UrlOrNone = ""
     #: PEM; empty: the system's.
@@ -90,7 +90,7 @@ class Issuer(Strict, frozen=True, kw_only=True):
     def __post_init__(self) -> None:
         if self.egressSelectorType:
             raise ValueError("egress selectors are not supported here: the apiserver connects to the issuer itself")
-        _refuse_duplicates("audiences", self.audiences)
+        _reject_duplicates("audiences", self.audiences)
         if len(self.audiences) > 1 and not self.audienceMatchPolicy:
             raise ValueError("audienceMatchPolicy must be MatchAny for multiple audiences")
         if self.discoveryURL and self.discoveryURL.rstrip("/") == self.url.rstrip("/"):
@@ -99,7 +99,7 @@ class Issuer(Strict, frozen=True, kw_only=True):
             x509.load_pem_x509_certificates(self.certificateAuthority.encode())
 
 
-class Mapping(Strict, frozen=True):
+class Mapping(StrictConfig, frozen=True):
     """Either a claim, to which the prefix is added, or an expression."""
 
     claim: str = ""
@@ -112,7 +112,7 @@ class Mapping(Strict, frozen=True):
             raise ValueError("a claim needs a prefix, which may be empty, and an expression has none")
 
 
-class Uid(Strict, frozen=True):
+class Uid(StrictConfig, frozen=True):
     claim: str = ""
     expression: str = ""
 
@@ -120,7 +120,7 @@ class Uid(Strict, frozen=True):
         _check_choice(self.claim, self.expression)
 
 
-class Extra(Strict, frozen=True):
+class Extra(StrictConfig, frozen=True):
     key: str
     valueExpression: Text
 
@@ -132,19 +132,19 @@ class Extra(Strict, frozen=True):
             raise ValueError("key must be lowercase, and not in a domain of Kubernetes")
 
 
-class ClaimMappings(Strict, frozen=True):
+class ClaimMappings(StrictConfig, frozen=True):
     username: Mapping
     groups: Mapping = Mapping()
     uid: Uid = Uid()
     extra: tuple[Extra, ...] = ()
 
     def __post_init__(self) -> None:
-        _refuse_duplicates("extra", [one.key for one in self.extra])
+        _reject_duplicates("extra", [one.key for one in self.extra])
         if not self.username.claim and not self.username.expression:
             raise ValueError("username needs a claim or an expression")
 
 
-class ClaimRule(Strict, frozen=True):
+class ClaimRule(StrictConfig, frozen=True):
     claim: str = ""
     requiredValue: str = ""
     expression: str = ""
@@ -156,7 +156,7 @@ class ClaimRule(Strict, frozen=True):
             raise ValueError("a rule has a claim with requiredValue, or an expression with message")
 
 
-class UserRule(Strict, frozen=True):
+class UserRule(StrictConfig, frozen=True):
     expression: Text
     message: str = ""
 
@@ -164,7 +164,7 @@ class UserRule(Strict, frozen=True):
         compiled(self.expression, about_user=True, is_condition=True)
 
 
-class JwtAuthenticator(Strict, frozen=True):
+class JwtAuthenticator(StrictConfig, frozen=True):
     issuer: Issuer
     claimMappings: ClaimMappings
     claimValidationRules: tuple[ClaimRule, ...] = ()
@@ -172,8 +172,8 @@ class JwtAuthenticator(Strict, frozen=True):
 
     def __post_init__(self) -> None:
         rules = self.claimValidationRules
-        _refuse_duplicates("claimValidationRules", [one.claim or one.expression for one in rules])
-        _refuse_duplicates("userValidationRules", [one.expression for one in self.userValidationRules])
+        _reject_duplicates("claimValidationRules", [one.claim or one.expression for one in rules])
+        _reject_duplicates("userValidationRules", [one.expression for one in self.userValidationRules])
         username = self.claimMappings.username.expression
         others = [one.expression for one in rules] + [one.valueExpression for one in self.claimMappings.extra]
         is_verified = any(reads(text, "email_verified") for text in (username, *others) if text)
@@ -181,11 +181,11 @@ class JwtAuthenticator(Strict, frozen=True):
             raise ValueError("an expression must use claims.email_verified if the username's uses claims.email")
 
 
-class AnonymousPath(Strict, frozen=True):
+class AnonymousPath(StrictConfig, frozen=True):
     path: str = ""
 
 
-class Anonymous(Strict, frozen=True):
+class Anonymous(StrictConfig, frozen=True):
     enabled: bool = False
     #: Empty: everywhere.
     conditions: tuple[AnonymousPath, ...] = ()
@@ -195,15 +195,15 @@ class Anonymous(Strict, frozen=True):
             raise ValueError("enabled should be set to true when conditions are defined")
 
 
-class AuthenticationConfiguration(Strict, frozen=True):
+class AuthenticationConfiguration(StrictConfig, frozen=True):
     apiVersion: str
     kind: str
     jwt: tuple[JwtAuthenticator, ...] = ()
     anonymous: Anonymous | None = None
 
     def __post_init__(self) -> None:
-        _refuse_duplicates("jwt", [one.issuer.url for one in self.jwt])
-        _refuse_duplicates("jwt", [one.issuer.discoveryURL for one in self.jwt if one.issuer.discoveryURL])
+        _reject_duplicates("jwt", [one.issuer.url for one in self.jwt])
+        _reject_duplicates("jwt", [one.issuer.discoveryURL for one in self.jwt if one.issuer.discoveryURL])
 
 
 def parse(data: bytes, own_issuers: Sequence[str]) -> AuthenticationConfiguration:

@@ -9,8 +9,8 @@ import orjson
 from apiserver.authn.chain import TokenChain, TokenIdentity
 from apiserver.authn.oidc import configuration
 from apiserver.authn.oidc.configuration import AuthenticationConfiguration
-from apiserver.authn.oidc.tokens import ALGORITHMS, IssuerTokens
-from apiserver.configuration import FollowedFile
+from apiserver.authn.oidc.tokens import ALGORITHMS, IssuerAuthenticator
+from apiserver.config_reload import ReloadableFile
 from component_base.clock import Clock
 from component_base.flags import Values
 from serving.config_file import GROUP
@@ -18,19 +18,19 @@ from serving.config_file import GROUP
 _FLAG = "authentication-config"
 
 
-class Issuers:
+class OidcAuthenticator:
     """Accepts the tokens of all configured issuers."""
 
     def __init__(self, values: Values, clock: Clock) -> None:
         """Raises OSError, or ValueError that names the flag."""
         self._clock = clock
         self._own = tuple(values["service-account-issuer"])
-        self._file: FollowedFile | None = None
+        self._file: ReloadableFile | None = None
         self._algorithms: Sequence[str] = ALGORITHMS
         if values[_FLAG]:
             if given := [name for name in values if name.startswith("oidc-") and values.given(name)]:
                 raise ValueError(f"--{_FLAG} and --{given[0]} are mutually exclusive")
-            self._file = FollowedFile(_FLAG, values[_FLAG], "authentication", clock)
+            self._file = ReloadableFile(_FLAG, values[_FLAG], "authentication", clock)
             chosen = self._file.first(lambda content: configuration.parse(content, self._own))
             if chosen.anonymous is not None and values.given("anonymous-auth"):
                 raise self._file.refusal("anonymous: --anonymous-auth must not be set as well")
@@ -44,10 +44,10 @@ class Issuers:
         self.anonymous = chosen.anonymous
         self._members = self._made(chosen)
         #: The issuers before the last change of the file. Requests may still use them, so the next change closes them.
-        self._replaced: list[IssuerTokens] = []
+        self._replaced: list[IssuerAuthenticator] = []
 
-    def _made(self, chosen: AuthenticationConfiguration) -> list[IssuerTokens]:
-        return [IssuerTokens(one, self._algorithms, self._clock) for one in chosen.jwt]
+    def _made(self, chosen: AuthenticationConfiguration) -> list[IssuerAuthenticator]:
+        return [IssuerAuthenticator(one, self._algorithms, self._clock) for one in chosen.jwt]
 
     async def authenticate_token(self, token: str, audiences: Sequence[str]) -> TokenIdentity | None:
         return await TokenChain(self._members).authenticate_token(token, audiences)

@@ -7,14 +7,14 @@ import logging
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from apiserver.authn.chain import TokenIdentity, TokenRefused
-from apiserver.authn.oidc.claims import Mapper
+from apiserver.authn.chain import InvalidTokenError, TokenIdentity
+from apiserver.authn.oidc.claims import ClaimMapper
 from apiserver.authn.oidc.configuration import JwtAuthenticator
 from apiserver.authn.service_account import check_times, strings
 from apiserver.webhooks.client import json_object
 from component_base import server_trust
 from component_base.clock import Clock
-from component_base.jwt import Unverified, is_signed, parse
+from component_base.jwt import UnverifiedToken, is_signed, parse
 from component_base.late_httpx import httpx
 from component_base.lazy import lazily
 from component_base.size_limits import limited_client
@@ -37,18 +37,18 @@ _WELL_KNOWN = "/.well-known/openid-configuration"
 _RETRY_SECONDS = 10.0
 #: Keys are fetched at most this often, even if unknown tokens arrive all the time.
 _PAUSE_SECONDS = 1.0
-_ANSWER_SECONDS = 10.0
-_MOST_BYTES = 1024 * 1024
+_TIMEOUT_SECONDS = 10.0
+_MAX_RESPONSE_BYTES = 1024 * 1024
 
 
-class IssuerTokens:
+class IssuerAuthenticator:
     def __init__(self, chosen: JwtAuthenticator, algorithms: Sequence[str], clock: Clock) -> None:
         issuer = chosen.issuer
         self._issuer, self._audiences, self._algorithms = issuer.url, issuer.audiences, tuple(algorithms)
         self._groups_claim = chosen.claimMappings.groups.claim
         self._clock = clock
         self._ca = issuer.certificateAuthority
-        self._mapper = Mapper(chosen)
+        self._mapper = ClaimMapper(chosen)
         self._provider = OidcIssuer(issuer.url, clock, self._ca, issuer.discoveryURL)
         #: The providers that sign distributed claims.
         self._others: dict[str, OidcIssuer] = {}
@@ -62,19 +62,19 @@ class IssuerTokens:
             claims = dict(found.claims)
             if self._groups_claim and self._groups_claim not in claims and "_claim_names" in claims:
                 await self._fetch_groups(claims)
-        except TokenRefused as error:
-            raise TokenRefused(f"oidc: verify token: {error}") from None
+        except InvalidTokenError as error:
+            raise InvalidTokenError(f"oidc: verify token: {error}") from None
         return TokenIdentity(self._mapper.user(claims), tuple(audiences))
 
-    async def _verify(self, token: Unverified, provider: OidcIssuer) -> None:
-        """Raises TokenRefused."""
+    async def _verify(self, token: UnverifiedToken, provider: OidcIssuer) -> None:
+        """Raises InvalidTokenError."""
         if token.header.get("alg") not in self._algorithms:
-            raise TokenRefused(f"unsupported algorithm, expected one of {', '.join(self._algorithms)}")
+            raise InvalidTokenError(f"unsupported algorithm, expected one of {', '.join(self._algorithms)}")
         if not await provider.has_signed(token):
-            raise TokenRefused("failed to verify id token signature")
+            raise InvalidTokenError("failed to verify id token signature")
         token_audiences = strings(token.claims.get("aud"))
         if not any(one in self._audiences for one in token_audiences):
-            raise TokenRefused(
+            raise InvalidTokenError(
                 f"expected one of the audiences {', '.join(self._audiences)}, got {', '.join(token_audiences)}"
             )
         check_times(token.claims, self._clock.now(), after_end=0.0)
@@ -82,28 +82,28 @@ class IssuerTokens:
     async def _fetch_groups(self, claims: dict[str, Any]) -> None:
         """Distributed claims: another server has the groups (OpenID Connect Core 1.0, section 5.6.2).
 
-        Raises TokenRefused.
+        Raises InvalidTokenError.
         """
         name = self._groups_claim
         names, sources = claims["_claim_names"], claims.get("_claim_sources")
         if not isinstance(names, dict) or not isinstance(sources, dict):
-            raise TokenRefused("no claim sources")
+            raise InvalidTokenError("no claim sources")
         if name not in names:
             return
         source = sources.get(names[name])
         if not isinstance(source, dict):
-            raise TokenRefused(f"_claim_names has a source {names[name]} that _claim_sources lacks")
+            raise InvalidTokenError(f"_claim_names has a source {names[name]} that _claim_sources lacks")
         if not (url := source.get("endpoint")):
             return
         response = await self._provider.get(str(url), str(source.get("access_token") or ""))
         claim_token = parse(response.decode("ascii", "replace").strip())
         issuer = _issuer_of(claim_token) if claim_token is not None else ""
         if claim_token is None or not issuer.startswith("https://"):
-            raise TokenRefused(f"{url} answers with no token of an https issuer")
+            raise InvalidTokenError(f"{url} answers with no token of an https issuer")
         provider = self._others.setdefault(issuer, OidcIssuer(issuer, self._clock, self._ca))
         await self._verify(claim_token, provider)
         if name not in claim_token.claims:
-            raise TokenRefused(f"the token of {url} has no claim {name}")
+            raise InvalidTokenError(f"the token of {url} has no claim {name}")
         claims[name] = claim_token.claims[name]
 
     async def close(self) -> None:
@@ -111,7 +111,7 @@ class IssuerTokens:
             await provider.close()
 
 
-def _issuer_of(token: Unverified) -> str:
+def _issuer_of(token: UnverifiedToken) -> str:
     found = token.claims.get("iss")
     if found == _GOOGLE:
         return f"https://{_GOOGLE}"
@@ -133,8 +133,8 @@ class OidcIssuer:
         self._problem = ""
         self._turn = asyncio.Lock()
 
-    async def has_signed(self, token: Unverified) -> bool:
-        """Verifies a token's signature, refetching the JWKS if no key matches. Raises `TokenRefused` if
+    async def has_signed(self, token: UnverifiedToken) -> bool:
+        """Verifies a token's signature, refetching the JWKS if no key matches. Raises `InvalidTokenError` if
         fetching fails.
         """
         if self._has_key_of(token):
@@ -144,12 +144,12 @@ class OidcIssuer:
             if self._keys is before:
                 if self._clock.monotonic() < self._next:
                     if self._problem:
-                        raise TokenRefused(self._problem)
+                        raise InvalidTokenError(self._problem)
                     return False
                 await self._fetch()
         return self._has_key_of(token)
 
-    def _has_key_of(self, token: Unverified) -> bool:
+    def _has_key_of(self, token: UnverifiedToken) -> bool:
         """The caller has checked the algorithm."""
         algorithm, wanted = token.header["alg"], token.header.get("kid")
         kind = "EC" if algorithm.startswith("ES") else "RSA"
@@ -164,38 +164,40 @@ class OidcIssuer:
             if not self._jwks_uri:
                 document = await self._json(self._discovery_url)
                 if document.get("issuer") != self.issuer or not isinstance(document.get("jwks_uri"), str):
-                    raise TokenRefused(f"{self._discovery_url} is not the document of {self.issuer}, or names no keys")
+                    raise InvalidTokenError(
+                        f"{self._discovery_url} is not the document of {self.issuer}, or names no keys"
+                    )
                 self._jwks_uri = document["jwks_uri"]
             response = await self._json(self._jwks_uri)
             self._keys = ()  # the earlier ones end also if none of the new ones can be used
             self._keys = jwt.PyJWKSet.from_dict(response).keys
-        except (TokenRefused, jwt.PyJWTError) as error:
+        except (InvalidTokenError, jwt.PyJWTError) as error:
             self._problem = f"fetching keys: {error}"
             self._next = self._clock.monotonic() + (_PAUSE_SECONDS if self._jwks_uri else _RETRY_SECONDS)
             log.warning("OpenID Connect issuer %s: %s", self.issuer, error)
-            raise TokenRefused(self._problem) from None
+            raise InvalidTokenError(self._problem) from None
         self._problem, self._next = "", self._clock.monotonic() + _PAUSE_SECONDS
 
     async def _json(self, url: str) -> dict[str, Any]:
         found = json_object(await self.get(url))
         if found is None:
-            raise TokenRefused(f"{url} answers with no JSON object")
+            raise InvalidTokenError(f"{url} answers with no JSON object")
         return found
 
     async def get(self, url: str, token: str = "") -> bytes:
-        """Fetches a URL, with an optional bearer token, and returns the body. Raises `TokenRefused` on failure."""
+        """Fetches a URL, with an optional bearer token, and returns the body. Raises `InvalidTokenError` on failure."""
         if self._client is None:
-            transport = proxied_http.ProxiesOfEnvironment(server_trust.context(self._ca))
+            transport = proxied_http.EnvironmentProxyTransport(server_trust.context(self._ca))
             self._client = limited_client(
-                _MOST_BYTES, transport=transport, timeout=_ANSWER_SECONDS, follow_redirects=True
+                _MAX_RESPONSE_BYTES, transport=transport, timeout=_TIMEOUT_SECONDS, follow_redirects=True
             )
         headers = {"authorization": f"Bearer {token}"} if token else {}
         try:
             response = await self._client.get(url, headers=headers)
         except (httpx.HTTPError, httpx.InvalidURL, OSError) as error:
-            raise TokenRefused(f'Get "{url}": {str(error) or type(error).__name__}') from None
+            raise InvalidTokenError(f'Get "{url}": {str(error) or type(error).__name__}') from None
         if response.status_code != 200:
-            raise TokenRefused(f"{url} answers with {response.status_code} {response.reason_phrase}")
+            raise InvalidTokenError(f"{url} answers with {response.status_code} {response.reason_phrase}")
         return response.content
 
     async def close(self) -> None:

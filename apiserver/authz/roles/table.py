@@ -18,7 +18,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from kinds.rbac.reconciling import AUTOUPDATE
+from kinds.rbac.reconciliation import AUTOUPDATE
 from kinds.rbac.rules import AccessRule
 
 GROUP = "rbac.authorization.k8s.io"

@@ -7,25 +7,25 @@ from component_base.clock import Clock
 from component_base.rng import Rng
 from component_base.rpc import RpcService
 from component_base.tasks import spawn
-from etcd_raft.front.server.access import Access, StoreLimits, drop_hidden_history
+from etcd_raft.front.server.access import ServiceBackend, StoreLimits, prune_compacted_history
 from etcd_raft.front.server.auth import AuthService
 from etcd_raft.front.server.cluster import ClusterService
-from etcd_raft.front.server.contest import Contest, LockAndElectionService
+from etcd_raft.front.server.concurrency import ContenderQueue, LockAndElectionService
 from etcd_raft.front.server.health import HealthService
 from etcd_raft.front.server.kv import KvService
 from etcd_raft.front.server.lease import LeaseService, Lessor
 from etcd_raft.front.server.maintenance import MaintenanceService
 from etcd_raft.front.server.watch import WatchService
-from etcd_raft.ports import ReplicatedLog
-from etcd_raft.store.auth.credentials import Tokens
-from etcd_raft.store.auth.signed import SignedTokens
+from etcd_raft.interfaces import ReplicatedLog
+from etcd_raft.store.auth.credentials import SimpleTokens
+from etcd_raft.store.auth.jwt_tokens import SignedTokens
 from etcd_raft.store.corruption import hashed
 from etcd_raft.store.lease.expiry import LeaseClock
 from etcd_raft.store.machine import StoreMachine
 from skiff_pb.etcd import election_pb2, health_pb2, lock_pb2, rpc_pb2
 
 if TYPE_CHECKING:
-    from etcd_raft.transport.questions import PeerQuestions
+    from etcd_raft.transport.peer_queries import PeerQueries
 
 __all__ = ["StoreLimits", "services"]
 
@@ -38,13 +38,13 @@ def services(
     clock: Clock,
     rng: Rng,
     limits: StoreLimits | None = None,
-    peers: "PeerQuestions | None" = None,
-    tokens: Tokens | SignedTokens | None = None,
+    peers: "PeerQueries | None" = None,
+    tokens: SimpleTokens | SignedTokens | None = None,
 ) -> list[RpcService]:
     """All services of a member for clients. Call it within the running loop, before the node takes part in elections:
     it also starts background tasks (ending leases, dropping compacted history).
     """
-    access = Access(node, store, limits or StoreLimits(), tokens or Tokens(store.accounts, clock, rng))
+    access = ServiceBackend(node, store, limits or StoreLimits(), tokens or SimpleTokens(store.accounts, clock, rng))
     leases = LeaseClock(store.leases, clock)
     Lessor(access, leases, clock)
     if peers is not None:
@@ -61,7 +61,7 @@ def services(
     }
     found = rpc_pb2.DESCRIPTOR.services_by_name
     hosted = [RpcService(found[name], handler) for name, handler in handlers.items()]
-    contests = LockAndElectionService(access, Contest(access, rng))
+    contests = LockAndElectionService(access, ContenderQueue(access, rng))
     for file, name in ((lock_pb2, "Lock"), (election_pb2, "Election")):
         hosted.append(RpcService(file.DESCRIPTOR.services_by_name[name], contests))
     health = HealthService(access, clock, frozenset(str(service.descriptor.full_name) for service in hosted))
@@ -72,4 +72,4 @@ async def _prune(store: StoreMachine, clock: Clock) -> None:
     """Drops the compacted history that `apply` leaves when no further entries arrive."""
     while True:
         await clock.sleep(_IDLE_SECONDS)
-        await drop_hidden_history(store)
+        await prune_compacted_history(store)

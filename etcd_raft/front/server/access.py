@@ -8,14 +8,14 @@ from typing import Any, Final, TypeVar
 
 from component_base.rpc import CallContext, DirectCall
 from component_base.varints import number, varint
-from etcd_raft.ports import EtcdError, ReplicatedLog, precondition, unavailable
+from etcd_raft.interfaces import EtcdError, ReplicatedLog, precondition, unavailable
 from etcd_raft.store import requests
 from etcd_raft.store.auth.accounts import Caller
-from etcd_raft.store.auth.credentials import Tokens
-from etcd_raft.store.auth.signed import SignedTokens
+from etcd_raft.store.auth.credentials import SimpleTokens
+from etcd_raft.store.auth.jwt_tokens import SignedTokens
 from etcd_raft.store.machine import NOSPACE, StoreMachine
 from etcd_raft.store.mvcc.record import Reply
-from etcd_raft.store.refusals import refused
+from etcd_raft.store.rpc_errors import etcd_error
 from skiff_pb.etcd import rpc_pb2
 
 DEFAULT_QUOTA: Final = 2 * 1024 * 1024 * 1024
@@ -43,11 +43,11 @@ class StoreLimits:
         return float("inf") if self.quota_bytes < 0 else self.quota_bytes or DEFAULT_QUOTA
 
 
-class Access:
+class ServiceBackend:
     """Gives the gRPC services access to the Raft node, the state machine, authentication and limits."""
 
     def __init__(
-        self, node: ReplicatedLog, store: StoreMachine, limits: StoreLimits, tokens: Tokens | SignedTokens
+        self, node: ReplicatedLog, store: StoreMachine, limits: StoreLimits, tokens: SimpleTokens | SignedTokens
     ) -> None:
         self.tokens = tokens
         self.node = node
@@ -96,7 +96,7 @@ class Access:
         """Returns the calling user. Rejects anonymous calls if authentication is enabled."""
         caller = self.caller(context)
         if caller is None and self.store.accounts.is_enabled:
-            raise refused("user name is empty")
+            raise etcd_error("user name is empty")
         return caller
 
     def check_admin(self, context: CallContext) -> None:
@@ -108,9 +108,9 @@ class Access:
         """
         data = requests.entry(request)
         if context is not None and (caller := self.check_known(context)) is not None:
-            data = requests.entry(requests.AsUser(caller.user, caller.revision, data))
+            data = requests.entry(requests.AuthenticatedRequest(caller.user, caller.revision, data))
         if len(data) > self.limits.max_request_bytes:
-            raise refused("request is too large")
+            raise etcd_error("request is too large")
         result = await self.node.propose(data)
         if isinstance(result, EtcdError):
             raise result
@@ -131,35 +131,35 @@ class Access:
     def begin(self, data: bytes, call: DirectCall, is_patient: bool = False) -> None:
         """Proposes a request and responds to `call` without an asyncio task. Requires `is_plain`."""
         if len(data) > self.limits.max_request_bytes:
-            raise refused("request is too large")
-        self.node.begin(data, _Answering(self, call), is_patient)
+            raise etcd_error("request is too large")
+        self.node.begin(data, _CallResponder(self, call), is_patient)
 
-    async def refuse_beyond_quota(self, size: int) -> None:
+    async def enforce_quota(self, size: int) -> None:
         """Rejects a write that exceeds the quota and activates the NOSPACE alarm, which stops growth on all members.
 
         Compacted history is pruned first. Members prune at their own pace, so a slower one would otherwise reactivate
         an alarm that a compaction has just resolved.
         """
         if self.store.space.size + size > self._quota:
-            await drop_hidden_history(self.store)
+            await prune_compacted_history(self.store)
         if self.store.space.size + size > self._quota:
             await self.propose(requests.Alarm(self.node.member_id, NOSPACE, True))
-            raise refused("mvcc: database space exceeded")
+            raise etcd_error("mvcc: database space exceeded")
 
 
-async def drop_hidden_history(store: StoreMachine) -> None:
+async def prune_compacted_history(store: StoreMachine) -> None:
     """Drops all history that compaction has hidden, in slices: a million revisions take a second."""
     while store.space.must_prune:
         store.space.prune(500)
         await asyncio.sleep(0)
 
 
-class _Answering:
+class _CallResponder:
     """Converts the result of a proposal to the response of a call."""
 
     __slots__ = ("_access", "_call", "cancelled")
 
-    def __init__(self, access: Access, call: DirectCall) -> None:
+    def __init__(self, access: ServiceBackend, call: DirectCall) -> None:
         self._access = access
         self._call = call
         self.cancelled = call.cancelled
@@ -189,7 +189,7 @@ def common_name(certificate: bytes) -> str:
 Handler = TypeVar("Handler", bound=Callable[..., Awaitable[Any]])
 
 
-async def check_member(access: Access, request: Any, context: CallContext) -> None:
+async def check_member(access: ServiceBackend, request: Any, context: CallContext) -> None:
     """Checks that this member can serve a request. Raises EtcdError.
 
     A learner serves only local reads. A client that requires a leader fails at once if there is none. For an unknown

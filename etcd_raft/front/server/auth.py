@@ -6,19 +6,19 @@ from typing import Any
 
 from component_base.rng import Rng
 from component_base.rpc import CallContext
-from component_base.tasks import to_thread_to_the_end
+from component_base.tasks import to_thread_shielded
 from component_base.varints import sized
-from etcd_raft.front.server.access import Access, unary
-from etcd_raft.ports import EtcdError
+from etcd_raft.front.server.access import ServiceBackend, unary
+from etcd_raft.interfaces import EtcdError
 from etcd_raft.store import requests
-from etcd_raft.store.auth.accounts import ROOT, Accounts
-from etcd_raft.store.auth.credentials import Tokens, hash_password, is_password
-from etcd_raft.store.auth.signed import SignedTokens
-from etcd_raft.store.refusals import refused
+from etcd_raft.store.auth.accounts import ROOT, AuthStore
+from etcd_raft.store.auth.credentials import SimpleTokens, hash_password, verify_password
+from etcd_raft.store.auth.jwt_tokens import SignedTokens
+from etcd_raft.store.rpc_errors import etcd_error
 from skiff_pb.etcd import rpc_pb2
 
 
-def is_authenticated(accounts: Accounts, tokens: Tokens | SignedTokens, headers: Mapping[str, str]) -> bool:
+def is_authenticated(accounts: AuthStore, tokens: SimpleTokens | SignedTokens, headers: Mapping[str, str]) -> bool:
     """Returns whether a call has a valid token, or authentication is off and every client may do everything."""
     if not accounts.is_enabled:
         return True
@@ -30,7 +30,7 @@ def is_authenticated(accounts: Accounts, tokens: Tokens | SignedTokens, headers:
 
 
 def _logged(name: str) -> Callable[..., Awaitable[bytes]]:
-    """A change that `Accounts` decides when the log applies it."""
+    """A change that `AuthStore` decides when the log applies it."""
 
     @unary
     async def change(self: "AuthService", request: Any, context: CallContext) -> bytes:
@@ -49,7 +49,7 @@ class AuthService:
     role_grant_permission = _logged("RoleGrantPermission")
     role_revoke_permission = _logged("RoleRevokePermission")
 
-    def __init__(self, access: Access, rng: Rng) -> None:
+    def __init__(self, access: ServiceBackend, rng: Rng) -> None:
         self.access = access
         self._rng = rng
         #: Anybody can have a password checked, which takes 16 MB and a core.
@@ -77,14 +77,14 @@ class AuthService:
         await self.access.node.read_index()
         while True:
             if not accounts.is_enabled:
-                raise refused("authentication is not enabled")
+                raise etcd_error("authentication is not enabled")
             user, revision = accounts.users.get(request.name), accounts.revision
             # Takes the same time for unknown users, so that clients cannot find out which users exist.
             hashed = user.password if user is not None and user.password else "scrypt$$"
             async with self._checking:
-                is_right = await to_thread_to_the_end(is_password, request.password, hashed)
+                is_right = await to_thread_shielded(verify_password, request.password, hashed)
             if user is None or not user.password or not is_right:
-                raise refused("authentication failed, invalid user ID or password")
+                raise etcd_error("authentication failed, invalid user ID or password")
             token = tokens.issue(user.name, revision)
             if tokens.is_logged:
                 await self.access.node.propose(requests.entry(requests.AuthToken(user.name, token, revision)))

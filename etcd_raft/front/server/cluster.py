@@ -3,8 +3,8 @@
 from collections.abc import Iterable
 
 from component_base.rpc import CallContext, Code
-from etcd_raft.front.server.access import Access, unary
-from etcd_raft.ports import MEMBER_NOT_FOUND, EtcdError, Member
+from etcd_raft.front.server.access import ServiceBackend, unary
+from etcd_raft.interfaces import MEMBER_NOT_FOUND, EtcdError, Member
 from etcd_raft.transport.addresses import parse_url
 from skiff_pb.etcd import rpc_pb2
 
@@ -12,7 +12,7 @@ from skiff_pb.etcd import rpc_pb2
 class ClusterService:
     """etcd's Cluster gRPC service: lists, adds, updates, promotes and removes members."""
 
-    def __init__(self, access: Access) -> None:
+    def __init__(self, access: ServiceBackend) -> None:
         self.access = access
 
     @unary

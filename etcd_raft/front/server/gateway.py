@@ -15,7 +15,7 @@ from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
 
 from component_base.http2.calls import HostedMethod
-from component_base.http2.host import Http2Host
+from component_base.http2.host import GrpcServer
 from component_base.http2.plain import PlainRequest, PlainResponse, ServePlain
 from component_base.rpc import Code, RpcError, RpcService, method_path, request_class, response_class
 from etcd_raft.front.server.access import common_name
@@ -126,7 +126,7 @@ class Gateway:
     """Serves the gRPC `services` of `host` as JSON under /v3. `otherwise` handles all other paths."""
 
     def __init__(
-        self, services: Sequence[RpcService], host: Http2Host, has_users: Callable[[], bool], otherwise: ServePlain
+        self, services: Sequence[RpcService], host: GrpcServer, has_users: Callable[[], bool], otherwise: ServePlain
     ) -> None:
         self._has_users = has_users
         limit = host.max_message_bytes

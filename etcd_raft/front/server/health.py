@@ -5,16 +5,16 @@ from typing import Final
 
 from component_base.clock import Clock
 from component_base.rpc import CallContext, Code, RpcError
-from etcd_raft.front.server.access import Access
+from etcd_raft.front.server.access import ServiceBackend
 from skiff_pb.etcd import health_pb2
 
-_LOOK_SECONDS: Final = 1.0
+_POLL_SECONDS: Final = 1.0
 
 
 class HealthService:
     """The gRPC health service. Reports SERVING while a leader is known, which writes and linearizable reads need."""
 
-    def __init__(self, access: Access, clock: Clock, names: frozenset[str]) -> None:
+    def __init__(self, access: ServiceBackend, clock: Clock, names: frozenset[str]) -> None:
         self.access = access
         self._clock = clock
         self._names = names | {""}
@@ -37,7 +37,7 @@ class HealthService:
             if request.service in self._names and status != last_sent:
                 last_sent = status
                 yield health_pb2.HealthCheckResponse(status=status)
-            await self._clock.sleep(_LOOK_SECONDS)
+            await self._clock.sleep(_POLL_SECONDS)
 
     def _status(self) -> health_pb2.HealthCheckResponse.ServingStatus:
         kinds = health_pb2.HealthCheckResponse

@@ -5,17 +5,17 @@ from collections.abc import AsyncIterator, Iterable
 from google.protobuf.message import DecodeError
 
 from component_base.rpc import CallContext, Code, DirectCall, RpcError
-from component_base.turns import next_turn
-from etcd_raft.front.server.access import Access, check_member, drop_hidden_history, unary
+from component_base.time_slicing import next_time_slice
+from etcd_raft.front.server.access import ServiceBackend, check_member, prune_compacted_history, unary
 from etcd_raft.store import requests
 from etcd_raft.store.auth.access import check_txn as check_txn_access
 from etcd_raft.store.auth.accounts import READ
 from etcd_raft.store.mvcc import swap
 from etcd_raft.store.mvcc.keyspace import in_range, range_bounds
-from etcd_raft.store.mvcc.reading import Selected, check_range, check_revision, range_body, select
+from etcd_raft.store.mvcc.reading import RangeResult, check_range, check_revision, range_body, select
 from etcd_raft.store.mvcc.transaction import has_puts, is_read_only, is_serializable, transact
 from etcd_raft.store.mvcc.wire import plain_key
-from etcd_raft.store.refusals import refused
+from etcd_raft.store.rpc_errors import etcd_error
 from skiff_pb.etcd import rpc_pb2
 
 #: Keys in one message of RangeStream.
@@ -27,7 +27,7 @@ _SLICE_RECORDS = 1000
 class KvService:
     """etcd's KV gRPC service: Range, Put, DeleteRange, Txn and Compact."""
 
-    def __init__(self, access: Access) -> None:
+    def __init__(self, access: ServiceBackend) -> None:
         self.access = access
 
     @unary
@@ -70,7 +70,7 @@ class KvService:
     @unary
     async def put(self, request: rpc_pb2.PutRequest, context: CallContext) -> bytes:
         _check_put(request)
-        await self.access.refuse_beyond_quota(len(request.key) + len(request.value))
+        await self.access.enforce_quota(len(request.key) + len(request.value))
         return await self.access.answer(request, context)
 
     def begin_put(self, message: bytes, call: DirectCall) -> bool:
@@ -84,7 +84,7 @@ class KvService:
     @unary
     async def delete_range(self, request: rpc_pb2.DeleteRangeRequest, context: CallContext) -> bytes:
         if not request.key:
-            raise refused("key is not provided")
+            raise etcd_error("key is not provided")
         return await self.access.answer(request, context)
 
     @unary
@@ -99,7 +99,7 @@ class KvService:
             reply = transact(store.space, store.leases, request)
             return self.access.header(reply.revision) + reply.body
         if has_puts(request):
-            await self.access.refuse_beyond_quota(request.ByteSize())
+            await self.access.enforce_quota(request.ByteSize())
         return await self.access.answer(request, context)
 
     def _check_txn(self, request: rpc_pb2.TxnRequest) -> None:
@@ -132,11 +132,11 @@ class KvService:
         self.access.check_admin(context)  # it takes everybody's history
         response = await self.access.answer(request, context)
         if request.physical:
-            await drop_hidden_history(self.access.store)
+            await prune_compacted_history(self.access.store)
         return response
 
 
-async def _encoded(header: bytes, found: Selected) -> bytes:
+async def _encoded(header: bytes, found: RangeResult) -> bytes:
     """Encodes a long response in slices: a leader that is silent for a second is replaced."""
     count = len(found.records)
     if count <= _SLICE_RECORDS:
@@ -144,26 +144,26 @@ async def _encoded(header: bytes, found: Selected) -> bytes:
     parts = [header]
     for start in range(0, count, _SLICE_RECORDS):
         parts.append(found.encoded(start, start + _SLICE_RECORDS))
-        await next_turn()
+        await next_time_slice()
     return b"".join((*parts, found.tail))
 
 
 def _check_put(request: rpc_pb2.PutRequest) -> None:
     if not request.key:
-        raise refused("key is not provided")
+        raise etcd_error("key is not provided")
     if request.ignore_value and request.value:
-        raise refused("value is provided")
+        raise etcd_error("value is provided")
     if request.ignore_lease and request.lease:
-        raise refused("lease is provided")
+        raise etcd_error("lease is provided")
 
 
 def _check_txn(request: rpc_pb2.TxnRequest, budget: int) -> None:
     operations = max(len(request.compare), len(request.success), len(request.failure))
     if operations > budget:
-        raise refused("too many operations in txn request")
+        raise etcd_error("too many operations in txn request")
     for comparison in request.compare:
         if not comparison.key:
-            raise refused("key is not provided")
+            raise etcd_error("key is not provided")
     for branch in (request.success, request.failure):
         for operation in branch:
             _check_operation(operation, budget - operations)
@@ -177,11 +177,11 @@ def _check_operation(operation: rpc_pb2.RequestOp, budget: int) -> None:
         check_range(operation.request_range)
     elif kind == "request_delete_range":
         if not operation.request_delete_range.key:
-            raise refused("key is not provided")
+            raise etcd_error("key is not provided")
     elif kind == "request_txn":
         _check_txn(operation.request_txn, budget)
     else:
-        raise refused("key not found")
+        raise etcd_error("key not found")
 
 
 def _check_writes(operations: Iterable[rpc_pb2.RequestOp]) -> tuple[set[bytes], list[tuple[bytes, bytes | None]]]:
@@ -196,7 +196,7 @@ def _check_writes(operations: Iterable[rpc_pb2.RequestOp]) -> tuple[set[bytes], 
     def add(keys: Iterable[bytes]) -> None:
         for key in keys:
             if key in puts or any(in_range(key, start, end) for start, end in deletes):
-                raise refused("duplicate key given in txn request")
+                raise etcd_error("duplicate key given in txn request")
             puts.add(key)
 
     for operation in operations:

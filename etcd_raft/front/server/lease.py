@@ -9,8 +9,8 @@ from component_base.clock import Clock
 from component_base.rng import Rng
 from component_base.rpc import CallContext, Code
 from component_base.tasks import spawn
-from etcd_raft.front.server.access import Access, check_member, unary
-from etcd_raft.ports import EtcdError, unavailable
+from etcd_raft.front.server.access import ServiceBackend, check_member, unary
+from etcd_raft.interfaces import EtcdError, unavailable
 from etcd_raft.store import requests
 from etcd_raft.store.auth.access import check_lease
 from etcd_raft.store.auth.accounts import READ
@@ -18,7 +18,7 @@ from etcd_raft.store.lease.expiry import CHECKPOINT_SECONDS, LeaseClock
 from skiff_pb.etcd import rpc_pb2
 
 if TYPE_CHECKING:
-    from etcd_raft.transport.questions import PeerQuestions
+    from etcd_raft.transport.peer_queries import PeerQueries
 
 log = logging.getLogger(__name__)
 
@@ -36,7 +36,9 @@ _RENEWAL_SECONDS = 3.0
 class LeaseService:
     """etcd's Lease service. Followers use `peers` to query the leader, whose clock decides expiry."""
 
-    def __init__(self, access: Access, leases: LeaseClock, rng: Rng, peers: "PeerQuestions | None" = None) -> None:
+    def __init__(
+        self, access: ServiceBackend, leases: LeaseClock, rng: Rng, peers: "PeerQueries | None" = None
+    ) -> None:
         self.access = access
         self._peers = peers
         self._clock = leases
@@ -47,7 +49,7 @@ class LeaseService:
         lease_id = request.ID
         while not lease_id:
             lease_id = self._rng.getrandbits(63)
-        await self.access.refuse_beyond_quota(0)
+        await self.access.enforce_quota(0)
         ttl = max(request.TTL, self.access.limits.min_lease_seconds)
         return await self.access.answer(requests.LeaseGrant(lease_id, ttl), context)
 
@@ -133,7 +135,7 @@ class LeaseService:
 class Lessor:
     """While this member leads: revokes expired leases, and records the remaining time of long ones."""
 
-    def __init__(self, access: Access, leases: LeaseClock, clock: Clock) -> None:
+    def __init__(self, access: ServiceBackend, leases: LeaseClock, clock: Clock) -> None:
         self._access = access
         self._leases = leases
         self._clock = clock

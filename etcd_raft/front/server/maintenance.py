@@ -8,9 +8,9 @@ from contextlib import closing
 from typing import Final
 
 from component_base.rpc import CallContext, Code
-from etcd_raft.backup.contents import Image
-from etcd_raft.front.server.access import Access, check_member, drop_hidden_history, unary
-from etcd_raft.ports import EtcdError, precondition
+from etcd_raft.backup.contents import DatabaseImage
+from etcd_raft.front.server.access import ServiceBackend, check_member, prune_compacted_history, unary
+from etcd_raft.interfaces import EtcdError, precondition
 from etcd_raft.store import requests
 from etcd_raft.store.corruption import hashed
 from skiff_pb.etcd import rpc_pb2
@@ -26,7 +26,7 @@ ALARM_NAMES: Final[dict[int, str]] = {rpc_pb2.NOSPACE: "NOSPACE", rpc_pb2.CORRUP
 class MaintenanceService:
     """etcd's Maintenance gRPC service."""
 
-    def __init__(self, access: Access) -> None:
+    def __init__(self, access: ServiceBackend) -> None:
         self.access = access
 
     @unary
@@ -78,7 +78,7 @@ class MaintenanceService:
     async def defragment(self, request: rpc_pb2.Empty, context: CallContext) -> rpc_pb2.Done:
         """Writes a snapshot without the compacted history, which replaces the older one and the log."""
         self.access.check_admin(context)
-        await drop_hidden_history(self.access.store)
+        await prune_compacted_history(self.access.store)
         await self.access.node.write_snapshot()
         return rpc_pb2.Done()
 
@@ -103,7 +103,7 @@ class MaintenanceService:
         """A database in etcd's format, followed by its SHA-256, with which etcdctl checks that it is complete."""
         await check_member(self.access, request, context)
         self.access.check_admin(context)
-        with closing(Image(self.access.store)) as image:
+        with closing(DatabaseImage(self.access.store)) as image:
             for _ in image.prepare():
                 await asyncio.sleep(0)
             digest, left = hashlib.sha256(), image.size

@@ -11,11 +11,11 @@ from collections.abc import AsyncIterator, Iterator
 from typing import Any
 
 from component_base.clock import Clock
-from component_base.rpc import CallContext, Pushing
+from component_base.rpc import CallContext, PushContext
 from component_base.tasks import spawn
 from component_base.varints import number, read_varint
-from etcd_raft.front.server.access import MESSAGE_OVERHEAD, Access, check_member
-from etcd_raft.ports import EtcdError, unavailable
+from etcd_raft.front.server.access import MESSAGE_OVERHEAD, ServiceBackend, check_member
+from etcd_raft.interfaces import EtcdError, unavailable
 from etcd_raft.store.auth.accounts import READ
 from etcd_raft.store.mvcc.keyspace import range_bounds
 from etcd_raft.store.mvcc.watching import Watcher, all_current
@@ -33,7 +33,7 @@ _NO_LEADER_SECONDS = 3.0
 class WatchService:
     """etcd's Watch gRPC service."""
 
-    def __init__(self, access: Access, clock: Clock) -> None:
+    def __init__(self, access: ServiceBackend, clock: Clock) -> None:
         self.access = access
         self._clock = clock
 
@@ -84,7 +84,7 @@ class _Pending:
 class _Stream:
     """A `Sink`: the store calls `offer`, and `responses` sends."""
 
-    def __init__(self, access: Access, context: CallContext) -> None:
+    def __init__(self, access: ServiceBackend, context: CallContext) -> None:
         self._access = access
         self._context = context
         self._watchers: dict[int, Watcher] = {}
@@ -98,7 +98,7 @@ class _Stream:
         self._owes_progress = False
         self._wake = asyncio.Event()
         self._failure: EtcdError | None = None
-        self._push = context.push if isinstance(context, Pushing) else None
+        self._push = context.push if isinstance(context, PushContext) else None
         #: Whether `responses` has sent everything, and waits for `_wake`.
         self._is_waiting = False
 

@@ -9,7 +9,7 @@ from typing import Any, Final
 import msgspec
 
 from etcd_raft.store.mvcc.keyspace import range_bounds
-from etcd_raft.store.refusals import refused
+from etcd_raft.store.rpc_errors import etcd_error
 from skiff_pb.etcd import rpc_pb2
 
 ROOT: Final = "root"
@@ -59,7 +59,7 @@ class Dump(msgspec.Struct, frozen=True, array_like=True):
     roles: list[Role]
 
 
-class Accounts:
+class AuthStore:
     """etcd's replicated users and roles, and the permission checks based on them."""
 
     def __init__(self) -> None:
@@ -75,12 +75,12 @@ class Accounts:
 
     def check_caller(self, caller: Caller | None) -> User:
         if caller is None or not caller.user:
-            raise refused("user name is empty")
+            raise etcd_error("user name is empty")
         if caller.revision < self.revision:
-            raise refused("revision of auth store is old")
+            raise etcd_error("revision of auth store is old")
         user = self.users.get(caller.user)
         if user is None:
-            raise refused("permission denied")
+            raise etcd_error("permission denied")
         return user
 
     def check(self, caller: Caller | None, key: bytes, range_end: bytes, kind: int) -> None:
@@ -89,15 +89,15 @@ class Accounts:
             return
         user = self.check_caller(caller)
         if ROOT not in user.roles and not self._covers(user, key or b"\0", range_bounds(range_end), kind):
-            raise refused("permission denied")
+            raise etcd_error("permission denied")
 
     def check_admin(self, caller: Caller | None) -> None:
         if not self.is_enabled:
             return
         if caller is None or not caller.user:
-            raise refused("user name is empty")
+            raise etcd_error("user name is empty")
         if ROOT not in self.user(caller.user).roles:
-            raise refused("permission denied")
+            raise etcd_error("permission denied")
 
     def is_admin(self, caller: Caller | None) -> bool:
         user = self.users.get(caller.user) if caller is not None else None
@@ -135,13 +135,13 @@ class Accounts:
     def user(self, name: str) -> User:
         user = self.users.get(name)
         if user is None:
-            raise refused("user name not found")
+            raise etcd_error("user name not found")
         return user
 
     def role(self, name: str) -> Role:
         role = self.roles.get(name)
         if role is None:
-            raise refused("role name not found")
+            raise etcd_error("role name not found")
         return role
 
     def auth_enable(self, request: Any) -> None:
@@ -149,9 +149,9 @@ class Accounts:
             return
         root = self.users.get(ROOT)
         if root is None:
-            raise refused("root user does not exist")
+            raise etcd_error("root user does not exist")
         if ROOT not in root.roles:
-            raise refused("root user does not have root role")
+            raise etcd_error("root user does not have root role")
         self.is_enabled = True
 
     def auth_disable(self, request: Any) -> None:
@@ -162,16 +162,16 @@ class Accounts:
 
     def user_add(self, request: rpc_pb2.AuthUserAddRequest) -> None:
         if not request.name:
-            raise refused("user name is empty")
+            raise etcd_error("user name is empty")
         if request.name in self.users:
-            raise refused("user name already exists")
+            raise etcd_error("user name already exists")
         password = "" if request.options.no_password else request.hashedPassword
         self.users[request.name] = User(request.name, password, [])
         self.revision += 1
 
     def user_delete(self, request: rpc_pb2.AuthName) -> None:
         if self.is_enabled and request.name == ROOT:
-            raise refused("invalid auth management")
+            raise etcd_error("invalid auth management")
         self.user(request.name)
         del self.users[request.name]
         self.revision += 1
@@ -192,24 +192,24 @@ class Accounts:
 
     def user_revoke_role(self, request: rpc_pb2.AuthUserRevokeRoleRequest) -> None:
         if self.is_enabled and request.name == ROOT and request.role == ROOT:
-            raise refused("invalid auth management")
+            raise etcd_error("invalid auth management")
         user = self.user(request.name)
         if request.role not in user.roles:
-            raise refused("role is not granted to the user")
+            raise etcd_error("role is not granted to the user")
         user.roles.remove(request.role)
         self.revision += 1
 
     def role_add(self, request: rpc_pb2.AuthName) -> None:
         if not request.name:
-            raise refused("role name is empty")
+            raise etcd_error("role name is empty")
         if request.name in self.roles:
-            raise refused("role name already exists")
+            raise etcd_error("role name already exists")
         self.roles[request.name] = Role(request.name, [])
         self.revision += 1
 
     def role_delete(self, request: rpc_pb2.AuthRole) -> None:
         if self.is_enabled and request.role == ROOT:
-            raise refused("invalid auth management")
+            raise etcd_error("invalid auth management")
         self.role(request.role)
         del self.roles[request.role]
         for user in self.users.values():
@@ -219,11 +219,11 @@ class Accounts:
 
     def role_grant_permission(self, request: rpc_pb2.AuthRoleGrantPermissionRequest) -> None:
         if not request.HasField("perm"):
-            raise refused("permission not given")
+            raise etcd_error("permission not given")
         granted = Permission(int(request.perm.permType), request.perm.key, request.perm.range_end)
         end = range_bounds(granted.range_end)
         if not granted.key or (end and granted.key >= end):
-            raise refused("invalid auth management")
+            raise etcd_error("invalid auth management")
         role = self.role(request.name)
         kept = [p for p in role.permissions if (p.key, p.range_end) != (granted.key, granted.range_end)]
         role.permissions = sorted([*kept, granted], key=lambda p: (p.key, p.range_end))
@@ -233,7 +233,7 @@ class Accounts:
         role = self.role(request.role)
         kept = [p for p in role.permissions if (p.key, p.range_end) != (request.key, request.range_end)]
         if len(kept) == len(role.permissions):
-            raise refused("permission is not granted to the role")
+            raise etcd_error("permission is not granted to the role")
         role.permissions = kept
         self.revision += 1
 

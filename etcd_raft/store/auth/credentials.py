@@ -7,8 +7,8 @@ from typing import Final
 
 from component_base.clock import Clock
 from component_base.rng import Rng
-from etcd_raft.store.auth.accounts import Accounts, Caller
-from etcd_raft.store.refusals import refused
+from etcd_raft.store.auth.accounts import AuthStore, Caller
+from etcd_raft.store.rpc_errors import etcd_error
 
 _COST: Final = 2**14
 _BLOCKS: Final = 8
@@ -24,7 +24,7 @@ def hash_password(password: str, rng: Rng) -> str:
     return f"scrypt${base64.b64encode(salt).decode()}${base64.b64encode(digest).decode()}"
 
 
-def is_password(password: str, hashed: str) -> bool:
+def verify_password(password: str, hashed: str) -> bool:
     """Returns whether a password matches a hash. It is as slow as `hash_password`."""
     kind, _, rest = hashed.partition("$")
     salt, _, digest = rest.partition("$")
@@ -34,13 +34,13 @@ def is_password(password: str, hashed: str) -> bool:
     return hmac.compare_digest(found, base64.b64decode(digest))
 
 
-class Tokens:
+class SimpleTokens:
     """The tokens that this member knows from the log. They expire when unused for a while, and with a restart."""
 
     #: They are distributed through the log, since the other members cannot verify them otherwise.
     is_logged = True
 
-    def __init__(self, accounts: Accounts, clock: Clock, rng: Rng, seconds: float = TOKEN_SECONDS) -> None:
+    def __init__(self, accounts: AuthStore, clock: Clock, rng: Rng, seconds: float = TOKEN_SECONDS) -> None:
         self._accounts = accounts
         self._clock = clock
         self._rng = rng
@@ -58,7 +58,7 @@ class Tokens:
         now = self._clock.monotonic()
         if found is None or found[1] < now:
             self._users.pop(token, None)
-            raise refused("invalid auth token")
+            raise etcd_error("invalid auth token")
         self._users[token] = (found[0], now + self._seconds)
         return Caller(found[0], self._accounts.revision)
 

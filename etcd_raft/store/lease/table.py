@@ -5,7 +5,7 @@ from typing import Final
 
 import msgspec
 
-from etcd_raft.store.refusals import refused
+from etcd_raft.store.rpc_errors import etcd_error
 
 MAX_TTL: Final = 9_000_000_000
 
@@ -59,11 +59,11 @@ class LeaseTable:
 
     def grant(self, lease_id: int, ttl: int) -> Lease:
         if lease_id == 0:
-            raise refused("requested lease not found")
+            raise etcd_error("requested lease not found")
         if ttl > MAX_TTL:
-            raise refused("too large lease TTL")
+            raise etcd_error("too large lease TTL")
         if lease_id in self.leases:
-            raise refused("lease already exists")
+            raise etcd_error("lease already exists")
         lease = self.leases[lease_id] = Lease(lease_id, ttl)
         self.granted += 1
         self.watcher.begun(lease)
@@ -72,7 +72,7 @@ class LeaseTable:
     def find(self, lease_id: int) -> Lease:
         lease = self.leases.get(lease_id)
         if lease is None:
-            raise refused("requested lease not found")
+            raise etcd_error("requested lease not found")
         return lease
 
     def drop(self, lease: Lease) -> None:

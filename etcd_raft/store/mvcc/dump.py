@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator
 
 from etcd_raft.store.mvcc.keyspace import Keyspace
 from etcd_raft.store.mvcc.record import KeyRecord
-from etcd_raft.store.mvcc.shelving import CHUNK_BYTES, Recent
+from etcd_raft.store.mvcc.shelving import CHUNK_BYTES, RecentRecords
 
 #: The compacted and the newest revision.
 HEADER = struct.Struct("<qq")
@@ -64,7 +64,7 @@ def overwritten(space: Keyspace, log: list[KeyRecord], compacted: int) -> Iterat
         yield base if base is not None and base.mod < compacted else None
 
 
-def _packed(records: Iterable[KeyRecord | None], recent: Recent | None) -> Iterator[bytes]:
+def _packed(records: Iterable[KeyRecord | None], recent: RecentRecords | None) -> Iterator[bytes]:
     parts: list[bytes] = []
     size = looked_at = chunks = 0
     for record in records:

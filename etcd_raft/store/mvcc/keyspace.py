@@ -13,8 +13,8 @@ from typing import Any, Final
 
 from sortedcontainers import SortedList
 
-from etcd_raft.store.mvcc.record import LENGTH, Chunk, KeyRecord, Packer
-from etcd_raft.store.mvcc.shelving import Recent
+from etcd_raft.store.mvcc.record import LENGTH, Chunk, KeyRecord, RecordCompressor
+from etcd_raft.store.mvcc.shelving import RecentRecords
 from etcd_raft.store.mvcc.sorting import Pause, sorted_in_steps
 from etcd_raft.store.mvcc.wire import encode_kv, encode_tombstone, kv_size
 
@@ -38,7 +38,7 @@ def range_bounds(range_end: bytes) -> bytes | None:
 class Keyspace:
     """The MVCC key space. Revisions begin at 1 (empty); `compacted` is the oldest revision that can be read."""
 
-    def __init__(self, recent: Recent | None = None) -> None:
+    def __init__(self, recent: RecentRecords | None = None) -> None:
         """Without `recent`, everything stays in memory."""
         self.recent = recent
         self.revision = 1
@@ -50,7 +50,7 @@ class Keyspace:
         self.past: dict[bytes, list[KeyRecord]] = {}
         self.log: list[KeyRecord] = []
         self._pruned = 1
-        self._packer = Packer()
+        self._packer = RecordCompressor()
         self._pins = 0
         #: For metrics: operations since this member started.
         self.puts = self.deletes = self.ranges = 0
@@ -183,7 +183,7 @@ class Keyspace:
                 self._packer.pack(change)
         self._pruned = last
         if last == self.compacted:
-            self._packer = Packer()
+            self._packer = RecordCompressor()
             if self.recent is not None:
                 self.recent.forget(lambda record: record.mod <= last and self.live.get(record.key) is not record)
         del self.log[: self._position(min(last + 1, self.compacted))]

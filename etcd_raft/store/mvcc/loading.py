@@ -8,7 +8,7 @@ from component_base.varints import read_varint
 from etcd_raft.store.mvcc.dump import HEADER, LENGTH
 from etcd_raft.store.mvcc.keyspace import Keyspace
 from etcd_raft.store.mvcc.record import Chunk, KeyRecord
-from etcd_raft.store.mvcc.shelving import Recent
+from etcd_raft.store.mvcc.shelving import RecentRecords
 from etcd_raft.store.mvcc.sorting import Pause
 from etcd_raft.store.mvcc.wire import FIELD_2, key_of_plain, kv_size
 
@@ -36,7 +36,7 @@ def items(chunks: Iterable[bytes]) -> Iterator[Item]:
         raise ValueError(f"the snapshot ends in the middle of an item: {len(buffer)} bytes are left")
 
 
-def load(stream: Iterator[Item], recent: Recent | None = None, pause: Pause = tuple) -> Keyspace:
+def load(stream: Iterator[Item], recent: RecentRecords | None = None, pause: Pause = tuple) -> Keyspace:
     """Reads `stream` (of `items`, after the title) up to the end of the history."""
     buffer, start, _ = next(stream)
     compacted, revision = HEADER.unpack_from(buffer, start)
@@ -47,7 +47,7 @@ def load(stream: Iterator[Item], recent: Recent | None = None, pause: Pause = tu
     return space
 
 
-def _records(stream: Iterator[Item], recent: Recent | None) -> Iterator[KeyRecord]:
+def _records(stream: Iterator[Item], recent: RecentRecords | None) -> Iterator[KeyRecord]:
     """Reads one of the two parts."""
     shelved, chunk = b"", Chunk(b"", 0, 0)
     for buffer, start, end in stream:

@@ -9,7 +9,7 @@ from component_base.varints import number
 from etcd_raft.store.mvcc.keyspace import Keyspace, in_range, range_bounds
 from etcd_raft.store.mvcc.record import KeyRecord
 from etcd_raft.store.mvcc.wire import decode_kv, encode_kv
-from etcd_raft.store.refusals import refused
+from etcd_raft.store.rpc_errors import etcd_error
 from skiff_pb.etcd import rpc_pb2
 
 _NO_ORDER: Final = rpc_pb2.RangeRequest.NONE
@@ -28,21 +28,21 @@ _SORT_ORDERS: Final = frozenset(rpc_pb2.RangeRequest.SortOrder.values())
 def check_range(request: rpc_pb2.RangeRequest) -> None:
     """Validates the key and sort options of a range request. Raises EtcdError."""
     if not request.key:
-        raise refused("key is not provided")
+        raise etcd_error("key is not provided")
     if request.sort_target not in _SORT_KEYS or request.sort_order not in _SORT_ORDERS:
-        raise refused("invalid sort option")
+        raise etcd_error("invalid sort option")
 
 
 def check_revision(space: Keyspace, revision: int) -> None:
     if revision <= 0:
         return
     if revision > space.revision:
-        raise refused("mvcc: required revision is a future revision")
+        raise etcd_error("mvcc: required revision is a future revision")
     if revision < space.compacted:
-        raise refused("mvcc: required revision has been compacted")
+        raise etcd_error("mvcc: required revision has been compacted")
 
 
-class Selected(NamedTuple):
+class RangeResult(NamedTuple):
     """The result of a range. Records never change, so they can be encoded later."""
 
     records: Sequence[KeyRecord]
@@ -64,7 +64,7 @@ def range_body(space: Keyspace, request: rpc_pb2.RangeRequest, uncommitted: list
     return found.encoded() + found.tail
 
 
-def select(space: Keyspace, request: rpc_pb2.RangeRequest, uncommitted: list[KeyRecord] | None = None) -> Selected:
+def select(space: Keyspace, request: rpc_pb2.RangeRequest, uncommitted: list[KeyRecord] | None = None) -> RangeResult:
     space.ranges += 1
     start, end, revision = request.key, range_bounds(request.range_end), request.revision
     limit = max(0, request.limit)
@@ -82,7 +82,7 @@ def select(space: Keyspace, request: rpc_pb2.RangeRequest, uncommitted: list[Key
     if revision <= 0 or (revision == space.revision and not uncommitted):
         if request.count_only:
             first, last = space.span(start, end)
-            return Selected((), number(b"\x20", last - first))
+            return RangeResult((), number(b"\x20", last - first))
         records = space.records(start, end, takes)
         if end is None or not takes or len(records) < takes:
             count = len(records)
@@ -92,7 +92,7 @@ def select(space: Keyspace, request: rpc_pb2.RangeRequest, uncommitted: list[Key
     else:
         count, past = _past(space, start, end, revision, uncommitted or [])
         if request.count_only:
-            return Selected((), number(b"\x20", count))
+            return RangeResult((), number(b"\x20", count))
         records = list(islice(past, min(takes or count, count)))  # `islice` refuses more than 63 bits
     if filters:
         records = [record for record in records if _passes(record, request)]
@@ -101,7 +101,7 @@ def select(space: Keyspace, request: rpc_pb2.RangeRequest, uncommitted: list[Key
     more = count > len(records) if takes else bool(limit) and len(records) > limit
     if limit and len(records) > limit:
         more, records = True, records[:limit]
-    return Selected(records, (b"\x18\x01" if more else b"") + number(b"\x20", count), request.keys_only)
+    return RangeResult(records, (b"\x18\x01" if more else b"") + number(b"\x20", count), request.keys_only)
 
 
 def _past(

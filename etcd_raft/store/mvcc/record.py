@@ -15,7 +15,7 @@ _LEAST_PACKED = 400
 _WINDOW, _MEMORY = -12, 5
 
 
-class Packed(msgspec.Struct, frozen=True, gc=False):
+class CompressedValue(msgspec.Struct, frozen=True, gc=False):
     """An encoded KeyValue, compressed with `like` as the zlib dictionary."""
 
     like: bytes
@@ -43,7 +43,7 @@ class KeyRecord(msgspec.Struct, gc=False, eq=False):
 
     key: bytes
     #: The encoded KeyValue, or the request that wrote it.
-    kept: bytes | Packed | Chunk
+    kept: bytes | CompressedValue | Chunk
     #: The length of the KeyValue, and 2^32 times where it starts in a chunk: one number, since each is an object.
     place: int
     create: int
@@ -58,7 +58,7 @@ class KeyRecord(msgspec.Struct, gc=False, eq=False):
         if isinstance(kept, Chunk):
             start = self.place >> 32
             return kept.data[start : start + (self.place & LENGTH)]
-        if isinstance(kept, Packed):
+        if isinstance(kept, CompressedValue):
             return kept.unpack()
         if kept[0] != FIELD_2:
             kept = encode_kv(self.key, plain_value(kept), self.create, self.mod, self.version, self.lease)
@@ -69,7 +69,7 @@ class KeyRecord(msgspec.Struct, gc=False, eq=False):
         return isinstance(other, KeyRecord) and self.field == other.field
 
 
-class Packer:
+class RecordCompressor:
     """Compresses records that resemble each other: a cluster's Events to a fifth. That takes 15 µs, reading one 5."""
 
     def __init__(self) -> None:
@@ -87,7 +87,7 @@ class Packer:
         stream = self._begun.copy()
         data = stream.compress(field) + stream.flush()
         if len(data) < len(field) // 2:
-            record.kept = Packed(self._like, data)
+            record.kept = CompressedValue(self._like, data)
 
 
 class Reply(msgspec.Struct, frozen=True, gc=False):

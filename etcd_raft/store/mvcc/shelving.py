@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from etcd_raft.store.mvcc.record import LENGTH, Chunk, KeyRecord
 
 if TYPE_CHECKING:
-    from etcd_raft.store.shelf import DiskShelf
+    from etcd_raft.store.spill_files import SpillFiles
 
 #: What stays in memory: all that a small cluster writes between two compactions.
 RECENT_BYTES = 16 << 20
@@ -18,10 +18,10 @@ RECENT_BYTES = 16 << 20
 CHUNK_BYTES = 960 << 10
 
 
-class Recent:
+class RecentRecords:
     """The records of one key space whose bytes are in memory, oldest first."""
 
-    def __init__(self, shelf: "DiskShelf", recent_bytes: int = RECENT_BYTES, chunk_bytes: int = CHUNK_BYTES) -> None:
+    def __init__(self, shelf: "SpillFiles", recent_bytes: int = RECENT_BYTES, chunk_bytes: int = CHUNK_BYTES) -> None:
         self.shelf = shelf
         self._most, self._chunk_bytes = recent_bytes + chunk_bytes, chunk_bytes
         self._records: list[KeyRecord] = []

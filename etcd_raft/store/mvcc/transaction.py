@@ -9,7 +9,7 @@ from etcd_raft.store.mvcc.keyspace import Keyspace, range_bounds
 from etcd_raft.store.mvcc.reading import check_revision, range_body
 from etcd_raft.store.mvcc.record import KeyRecord, Reply
 from etcd_raft.store.mvcc.wire import as_field_3, decode_kv, key_of_plain, revision_header
-from etcd_raft.store.refusals import refused
+from etcd_raft.store.rpc_errors import etcd_error
 from skiff_pb.etcd import rpc_pb2
 
 _EQUAL: Final = rpc_pb2.Compare.EQUAL
@@ -25,7 +25,7 @@ _LEASE: Final = rpc_pb2.Compare.LEASE
 T = TypeVar("T", int, bytes)
 
 
-class Write:
+class WriteTxn:
     """One transaction: its operations change the key space at once, and `finish` commits them as one revision."""
 
     __slots__ = ("_leases", "_space", "changes", "revision")
@@ -103,7 +103,7 @@ class Write:
 def put(space: Keyspace, leases: LeaseTable, request: rpc_pb2.PutRequest) -> Reply:
     _check_lease(leases, request)
     _check_present(space, request)
-    write = Write(space, leases)
+    write = WriteTxn(space, leases)
     body = write.put(request)
     return Reply(write.finish(), body)
 
@@ -118,7 +118,7 @@ def put_plain(space: Keyspace, leases: LeaseTable, request: bytes) -> Reply:
 
 
 def delete_range(space: Keyspace, leases: LeaseTable, request: rpc_pb2.DeleteRangeRequest) -> Reply:
-    write = Write(space, leases)
+    write = WriteTxn(space, leases)
     body = write.delete_range(request)
     return Reply(write.finish(), body)
 
@@ -130,7 +130,7 @@ def transact(space: Keyspace, leases: LeaseTable, request: rpc_pb2.TxnRequest, r
     """
     path = list(_path(space, request))
     _check(space, leases, request, iter(path))
-    write = Write(space, leases)
+    write = WriteTxn(space, leases)
     body = write.run(request, iter(path), reads)
     return Reply(write.finish(), body)
 
@@ -190,12 +190,12 @@ def _check(space: Keyspace, leases: LeaseTable, request: rpc_pb2.TxnRequest, pat
 
 def _check_lease(leases: LeaseTable, request: rpc_pb2.PutRequest) -> None:
     if request.lease and request.lease not in leases.leases:
-        raise refused("requested lease not found")
+        raise etcd_error("requested lease not found")
 
 
 def _check_present(space: Keyspace, request: rpc_pb2.PutRequest) -> None:
     if (request.ignore_value or request.ignore_lease) and request.key not in space.live:
-        raise refused("key not found")
+        raise etcd_error("key not found")
 
 
 def _holds(space: Keyspace, comparison: rpc_pb2.Compare) -> bool:

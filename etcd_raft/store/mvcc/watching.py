@@ -50,7 +50,7 @@ class Batch:
         return b"\x5a" + varint(len(inner)) + inner
 
 
-class Sink(Protocol):
+class WatchSink(Protocol):
     """Receives the batches of watchers."""
 
     def offer(self, watcher: "Watcher", events: bytes, revision: int) -> bool:
@@ -69,7 +69,7 @@ class Watcher:
 
     def __init__(
         self,
-        sink: Sink,
+        sink: WatchSink,
         watch_id: int,
         start: bytes,
         end: bytes | None,

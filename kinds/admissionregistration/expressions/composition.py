@@ -9,18 +9,18 @@ from typing import Any
 from apimachinery import Obj
 from apimachinery.cel import types
 from apimachinery.cel.environment import Budget, Environment
-from apimachinery.cel.errors import CelError, CostExceeded
+from apimachinery.cel.errors import CelError, CostExceededError
 from apimachinery.cel.types import Type
 from apimachinery.fields import Errors, Path, invalid, required
-from component_base.short_texts import cached_if_short
-from kinds.admissionregistration.expressions.conditions import Compiled, compiled, environment
+from component_base.string_cache import cached_if_short
+from kinds.admissionregistration.expressions.conditions import CompilationResult, compiled, environment
 from kinds.admissionregistration.expressions.mutation import JSON_PATCH, OBJECT, PATCHES, PatchTypes
 
 
-class Variables(Mapping[str, Any]):
+class LazyVariables(Mapping[str, Any]):
     """The variables of one evaluation; each is computed at its first use, and then cached."""
 
-    def __init__(self, programs: Mapping[str, Compiled], budget: Budget) -> None:
+    def __init__(self, programs: Mapping[str, CompilationResult], budget: Budget) -> None:
         self.bindings: Mapping[str, Any] = {}
         self._programs = programs
         self._budget = budget
@@ -34,13 +34,13 @@ class Variables(Mapping[str, Any]):
         return found
 
     def _evaluate(self, name: str) -> Any:
-        """The value, or the CelError that came instead. Raises CostExceeded."""
+        """The value, or the CelError that came instead. Raises CostExceededError."""
         one = self._programs[name]
         if one.program is None:
             return CelError(f'composited variable "{name}" fails to compile: {one.error}')
         try:
             return one.program.run(self.bindings, self._budget)
-        except CostExceeded:
+        except CostExceededError:
             raise
         except CelError as error:
             return CelError(f'composited variable "{name}" fails to evaluate: {error}')
@@ -52,7 +52,7 @@ class Variables(Mapping[str, Any]):
         return len(self._programs)
 
 
-class Expressions:
+class CompositedCompiler:
     """Compiles the expressions of one policy. With `patches`, they may construct objects and JSON patches for
     mutations. Unless the policy `composes` expressions, the word `variables` is unknown to them.
     """
@@ -60,12 +60,12 @@ class Expressions:
     def __init__(self, spec: Obj, *, composes: bool = True) -> None:
         self._params = spec.get("paramKind") is not None
         self._types: dict[str, Type] = {}
-        self.variables: dict[str, Compiled] = {}
+        self.variables: dict[str, CompilationResult] = {}
         self._composes = composes
         for one in spec.get("variables") or ():
             self.add(one["name"], one["expression"])
 
-    def add(self, name: str, text: str) -> Compiled:
+    def add(self, name: str, text: str) -> CompilationResult:
         """Adds a variable, which can use the ones before it."""
         found = self.variables[name] = compiled(self._environment(authorizer=True), text)
         self._types[name] = found.program.type if found.program is not None else types.DYN
@@ -80,14 +80,14 @@ class Expressions:
 
     def compile(
         self, texts: Sequence[str], wanted: Sequence[Type], *, authorizer: bool = True, patches: bool = False
-    ) -> list[Compiled | None]:
+    ) -> list[CompilationResult | None]:
         """Compiles each expression against the allowed result types; an empty expression gives None."""
         env = self._environment(authorizer=authorizer, patches=patches)
         return [compiled(env, text, wanted) if text else None for text in texts]
 
     def bound(self, plus: Callable[..., Mapping[str, Any]], budget: Budget) -> Mapping[str, Any]:
         """The bindings with the policy's variables; `plus` adds names to the bindings of the request."""
-        variables = Variables(self.variables, budget)
+        variables = LazyVariables(self.variables, budget)
         variables.bindings = plus(variables=variables)
         return variables.bindings
 
@@ -105,7 +105,7 @@ KINDS: dict[str, tuple[Sequence[Type], bool, bool]] = {
 
 
 @cached_if_short(1024, longest=4096)
-def condition_complaint(text: str, *, params: bool) -> str:
+def match_condition_error(text: str, *, params: bool) -> str:
     """Returns the compile error of a match condition, or "" if it is valid."""
     return compiled(environment(params=params), text, (types.BOOL,)).error
 
@@ -115,7 +115,7 @@ class PolicyExpressions:
 
     def __init__(self, spec: Obj) -> None:
         composes = bool(spec.get("variables") or spec.get("mutations"))
-        self._expressions = Expressions({"paramKind": spec.get("paramKind")}, composes=composes)
+        self._expressions = CompositedCompiler({"paramKind": spec.get("paramKind")}, composes=composes)
 
     def variable(self, name: str, text: str, path: Path, missing: str) -> Errors:
         if not text.strip():

@@ -11,7 +11,7 @@ from typing import Any
 
 from apimachinery.cel import types
 from apimachinery.cel.environment import MATCH_CONDITIONS_BUDGET, Budget, Environment, Program
-from apimachinery.cel.errors import CelCompileError, CelError, OutOfBudget
+from apimachinery.cel.errors import CelCompileError, CelError, OutOfBudgetError
 from apimachinery.cel.library import Library
 from apimachinery.cel.types import FieldType, ObjectTypes, Type, fields
 from apimachinery.fields import aggregate
@@ -85,7 +85,7 @@ def environment(
 
 
 @dataclass(frozen=True, slots=True)
-class Compiled:
+class CompilationResult:
     """A CEL expression with its compiled program, or its compile `error`."""
 
     text: str
@@ -95,33 +95,33 @@ class Compiled:
     def run(self, bindings: Mapping[str, Any], budget: Budget) -> Any:
         """Evaluates the expression.
 
-        Raises CelError with upstream's message, or `OutOfBudget`, after which nothing more should be evaluated.
+        Raises CelError with upstream's message, or `OutOfBudgetError`, after which nothing more should be evaluated.
         """
         if self.program is None:
             raise CelError(f"compilation error: {self.error}")
         try:
             return self.program.run(bindings, budget)
-        except OutOfBudget:
+        except OutOfBudgetError:
             raise
         except CelError as error:
             raise CelError(f"expression '{self.text}' resulted in error: {error}") from error
 
 
-def compiled(env: Environment, text: str, wanted: Sequence[Type] = ()) -> Compiled:
+def compiled(env: Environment, text: str, wanted: Sequence[Type] = ()) -> CompilationResult:
     """Compiles an expression and checks that its result type is in `wanted` (empty: any type)."""
     try:
         program = env.compile(text)
     except CelCompileError as error:
-        return Compiled(text, None, f"compilation failed: {error}")
+        return CompilationResult(text, None, f"compilation failed: {error}")
     if wanted and program.type not in wanted:
         shown = f"one of [{' '.join(map(str, wanted))}]" if len(wanted) > 1 else str(wanted[0])
         got = "null_type" if program.type.kind is types.CelKind.NULL else program.type  # as in upstream
-        return Compiled(text, None, f"must evaluate to {shown} but got {got}")
-    return Compiled(text, program)
+        return CompilationResult(text, None, f"must evaluate to {shown} but got {got}")
+    return CompilationResult(text, program)
 
 
 @dataclass(frozen=True, slots=True)
-class Match:
+class MatchResult:
     """The result of evaluating matchConditions. `error` is set if evaluation failed and the failure policy is Fail."""
 
     matches: bool
@@ -142,21 +142,21 @@ class MatchConditions:
     def __bool__(self) -> bool:
         return bool(self._conditions)
 
-    def evaluate(self, bindings: Mapping[str, Any], *, fail: bool) -> Match:
+    def evaluate(self, bindings: Mapping[str, Any], *, fail: bool) -> MatchResult:
         """Evaluates the conditions; `fail` is whether the failure policy is Fail. May raise `Undecided`."""
         budget = Budget(MATCH_CONDITIONS_BUDGET)
         wrong: list[str] = []
         for condition in self._conditions:
             try:
                 if condition.run(bindings, budget) is False:
-                    return Match(False)
-            except OutOfBudget as error:
-                return Match(False, str(error) if fail else "")
+                    return MatchResult(False)
+            except OutOfBudgetError as error:
+                return MatchResult(False, str(error) if fail else "")
             except CelError as error:
                 wrong.append(str(error))
         if not wrong:
-            return Match(True)
-        return Match(False, aggregate(wrong) if fail else "")
+            return MatchResult(True)
+        return MatchResult(False, aggregate(wrong) if fail else "")
 
 
 @lru_cache(maxsize=2)

@@ -10,9 +10,9 @@ from apimachinery.cel import types
 from apimachinery.cel.errors import CelError
 from apimachinery.cel.libraries.standard import by_first
 from apimachinery.cel.library import Library
-from apimachinery.cel.moments import Duration, Timestamp
+from apimachinery.cel.time_values import Duration, Timestamp
 from apimachinery.cel.types import FieldType, ObjectTypes
-from apimachinery.cel.values import Optional, Typed, type_name
+from apimachinery.cel.values import Optional, TypedObject, type_name
 
 OBJECT, JSON_PATCH = types.struct("Object"), types.struct("JSONPatch")
 _PATCH_FIELDS = types.fields(**{"op": types.STRING, "from": types.STRING, "path": types.STRING, "value": types.DYN})
@@ -44,7 +44,7 @@ def _is_object(name: str) -> bool:
 
 def check_names(value: Any, path: str) -> None:
     """Raises CelError if an object's type does not match the field that contains it."""
-    if isinstance(value, Typed):
+    if isinstance(value, TypedObject):
         if value.name != path:
             what = f'unexpected type name "{value.name}", expected "{path}"'
             raise CelError(f"type mismatch: {what}, which matches field name path from root Object type")

@@ -8,7 +8,7 @@ from typing import Any
 
 from apimachinery.cel import types
 from apimachinery.cel.types import FieldType, ObjectTypes, Type
-from kinds.custom.rules.declared import spellings
+from kinds.custom.rules.decl_types import spellings
 
 Schema = Mapping[str, Any]
 _SIMPLE = {"boolean": types.BOOL, "number": types.DOUBLE, "integer": types.INT, "string": types.STRING}

@@ -4,10 +4,10 @@ from typing import Any
 
 from apimachinery import Obj
 from apimachinery.fields import Errors, Path, invalid
-from apimachinery.schema.nodes import DecodeError, Findings
+from apimachinery.schema.nodes import DecodeError, DecodeReport
 from kinds.custom import lists
 from kinds.custom.prune import pruned
-from kinds.custom.rules import walk
+from kinds.custom.rules import evaluate
 from kinds.custom.schema import EMBEDDED, META_FIELDS, Schema
 from kinds.custom.validate import validate
 
@@ -41,7 +41,7 @@ def _default(value: Any, schema: Schema, path: Path, inside: tuple[str | int, ..
             yield invalid(path, value, f"must result in valid metadata: {', '.join(map(str, wrong))}")
             return
         schema.preserve = True  # metadata has more fields than its schema
-    unknown = Findings()
+    unknown = DecodeReport()
     if not isinstance(value, str | list):  # here unknown formats count, too
         schema.format = schema.said_format
     try:
@@ -52,4 +52,4 @@ def _default(value: Any, schema: Schema, path: Path, inside: tuple[str | int, ..
     if unknown.unknown:
         yield invalid(path, value, "must not have unknown fields")
     wrong = [*lists.check_embedded(value, schema, path)] or validate(value, schema, below=str(path))
-    yield from wrong or walk.walk_default(schema, path)
+    yield from wrong or evaluate.walk_default(schema, path)

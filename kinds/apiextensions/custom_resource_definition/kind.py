@@ -6,11 +6,11 @@ from collections.abc import Iterator
 from apimachinery import Obj
 from apimachinery.fields import quote
 from apimachinery.kind import Kind, Rules
-from apimachinery.schema.build import SAID_EMPTY
+from apimachinery.schema.build import KEPT_EMPTY_SCHEMA_FIELDS
 from kinds.apiextensions.custom_resource_definition import validation as custom_resource_definition_validation
-from kinds.apiextensions.custom_resource_definition.schemas import of_versions, within
+from kinds.apiextensions.custom_resource_definition.schemas import version_schemas, walk_schemas
 from kinds.custom.schema import LIST_TYPE
-from kinds.parts.cells import DEFAULT, NAME, Cells
+from kinds.parts.table_cells import DEFAULT, NAME, Cells
 
 
 def default(obj: Obj) -> None:
@@ -28,7 +28,7 @@ def default(obj: Obj) -> None:
             status["storedVersions"] = stored[:1]
 
 
-def remember_stored_version(definition: Obj) -> None:
+def record_stored_version(definition: Obj) -> None:
     """Adds the CRD's storage version to `status.storedVersions`."""
     for version in definition.get("spec", {}).get("versions") or ():
         if version.get("storage"):
@@ -54,16 +54,24 @@ def without_empty_parts(definition: Obj) -> Obj:
 
 
 def _empty_parts(definition: Obj) -> list[tuple[Obj, str]]:
-    schemas = within(*of_versions(definition))
-    return [(schema, field) for schema in schemas for field in SAID_EMPTY if field in schema and not schema[field]]
+    schemas = walk_schemas(*version_schemas(definition))
+    return [
+        (schema, field)
+        for schema in schemas
+        for field in KEPT_EMPTY_SCHEMA_FIELDS
+        if field in schema and not schema[field]
+    ]
 
 
 def warnings(obj: Obj, old: Obj | None) -> list[str]:
-    now, then = ({text for schema in within(*of_versions(one)) for text in _odd(schema)} for one in (obj, old or {}))
+    now, then = (
+        {text for schema in walk_schemas(*version_schemas(one)) for text in _schema_warnings(schema)}
+        for one in (obj, old or {})
+    )
     return sorted(now - then)
 
 
-def _odd(schema: Obj) -> Iterator[str]:
+def _schema_warnings(schema: Obj) -> Iterator[str]:
     from apimachinery.formats import known_format
 
     name, kind = schema.get("format") or "", schema.get("type") or ""
@@ -104,7 +112,7 @@ CUSTOM_RESOURCE_DEFINITION = Kind(
     first_status={"conditions": None, "acceptedNames": {"plural": "", "kind": ""}, "storedVersions": None},
     generation=("spec",),
     needs_version=True,
-    prepare_for_create=lambda obj, now: remember_stored_version(obj),
-    prepare_for_update=lambda obj, old, now: remember_stored_version(obj),
+    prepare_for_create=lambda obj, now: record_stored_version(obj),
+    prepare_for_update=lambda obj, old, now: record_stored_version(obj),
     stored=without_empty_parts,
 )

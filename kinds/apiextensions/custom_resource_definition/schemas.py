@@ -1,7 +1,7 @@
 """Validates the schemas of custom resources: which parts of OpenAPI they may use.
 
-`structure.py` checks that each field has one known type, also those of lists and maps,
-`defaults_in_schemas.py` the defaults, and `rules.py` the rules in CEL.
+`structural.py` checks that each field has one known type, also those of lists and maps,
+`defaults_in_schemas.py` the defaults, and `cel_validation.py` the rules in CEL.
 """
 
 from collections.abc import Iterable, Iterator
@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 
 from apimachinery import Obj
 from apimachinery.fields import Errors, FieldError, Path, forbidden, invalid, not_supported, required
-from kinds.apiextensions.custom_resource_definition.structure import list_type, map_type, structural
+from kinds.apiextensions.custom_resource_definition.structural import list_type, map_type, structural
 from kinds.custom.schema import EMBEDDED, INT_OR_STRING, META_FIELDS, PRESERVE, RULES, Schema
 
 TYPES = ("array", "boolean", "integer", "number", "object", "string")
@@ -41,7 +41,7 @@ def validation(holder: Obj | None, status: bool, path: Path) -> Errors:
     found = [*_root(schema, path)] if status else []
     if schema.get("nullable"):
         found.append(forbidden(path.child("openAPIV3Schema.nullable"), "nullable cannot be true at the root"))
-    unsupported = unreadable(schema)
+    unsupported = unsupported_field_error(schema)
     structural_errors = [] if unsupported else structural(schema, place) or [*_defaults(schema, place)]
     keyword_errors = [*_schema(schema, place, _Context(), root=True)]
     found += structural_errors + keyword_errors
@@ -54,7 +54,7 @@ def violations(versions: Iterable[Obj]) -> Errors:
     """Yields the reasons why the schemas of a CRD's versions are not structural."""
     for place, version in Path("spec", "versions").items(versions):
         schema = (version.get("schema") or {}).get("openAPIV3Schema")
-        if schema is not None and not unreadable(schema):
+        if schema is not None and not unsupported_field_error(schema):
             yield from structural(schema, place.child("schema", "openAPIV3Schema"))
 
 
@@ -68,10 +68,10 @@ def _defaults(schema: Obj, path: Path) -> Errors:
 
 def _expressions(schema: Obj, path: Path, refused: list[FieldError]) -> Errors:
     """Rules are compiled only in valid schemas: `refused` has the errors found so far."""
-    if not any(one.get(RULES) for one in within(schema)):
+    if not any(one.get(RULES) for one in walk_schemas(schema)):
         return []
     # Most definitions have no rules: the language is loaded for those that do.
-    from kinds.apiextensions.custom_resource_definition.rules import check
+    from kinds.apiextensions.custom_resource_definition.cel_validation import check
 
     return check(schema, path, [one.path for one in refused])
 
@@ -90,14 +90,14 @@ def _root(schema: Obj, path: Path) -> Errors:
     return [invalid(path.child("openAPIV3Schema"), schema, _AT_ROOT_TEXT)] if disallowed else []
 
 
-def unreadable(schema: Obj) -> str:
+def unsupported_field_error(schema: Obj) -> str:
     """Returns the error for a keyword that structural schemas cannot have, or "". Other checks reject it, too."""
     for field in _UNREADABLE:
         if schema.get(field) is not None if field == "additionalItems" else schema.get(field):
             return f"OpenAPIV3Schema '{'schema' if field == '$schema' else field}' is not supported"
     inner = [schema["not"]] if isinstance(schema.get("not"), dict) else []
     inner += [one for field in ("allOf", "anyOf", "oneOf") for one in schema.get(field) or ()]
-    if found := next(filter(None, map(unreadable, inner)), ""):
+    if found := next(filter(None, map(unsupported_field_error, inner)), ""):
         return found
     if schema.get(PRESERVE) is False:
         return f"internal error: '{PRESERVE}' must be true or undefined"
@@ -105,10 +105,10 @@ def unreadable(schema: Obj) -> str:
     if items and isinstance(items, list):
         return "OpenAPIV3Schema 'items' must be a schema, but is an array"
     inner = [items, *(schema.get("properties") or {}).values(), more]
-    return next(filter(None, (unreadable(one) for one in inner if isinstance(one, dict))), "")
+    return next(filter(None, (unsupported_field_error(one) for one in inner if isinstance(one, dict))), "")
 
 
-def of_versions(definition: Obj) -> Iterator[Obj]:
+def version_schemas(definition: Obj) -> Iterator[Obj]:
     for version in (definition.get("spec") or {}).get("versions") or ():
         schema = (version.get("schema") or {}).get("openAPIV3Schema")
         if schema is not None:
@@ -116,10 +116,10 @@ def of_versions(definition: Obj) -> Iterator[Obj]:
 
 
 def has_defaults(schema: Obj) -> bool:
-    return any(one.get("default") is not None for one in within(schema))
+    return any(one.get("default") is not None for one in walk_schemas(schema))
 
 
-def within(*schemas: Obj) -> Iterator[Obj]:
+def walk_schemas(*schemas: Obj) -> Iterator[Obj]:
     """Yields the given schemas and all schemas nested in them."""
     rest = list(schemas)
     while rest:
@@ -193,7 +193,7 @@ def _vocabulary(schema: Obj, path: Path, context: _Context) -> Errors:
 
 def _rule_field(rule: Obj, schema: Obj, path: Path) -> Errors:
     """Checks that the schema has the field that a rule names in `fieldPath`."""
-    if not rule.get("fieldPath") or unreadable(schema):
+    if not rule.get("fieldPath") or unsupported_field_error(schema):
         return []
     from kinds.custom.rules.compiled import field_path  # loads CEL, so import it late
 

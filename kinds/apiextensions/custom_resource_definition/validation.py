@@ -15,13 +15,13 @@ from apimachinery.fields import SPEC, Errors, Path, forbidden, invalid, once, on
 from kinds.apiextensions.custom_resource_definition import schemas
 from kinds.parts import webhooks
 from kinds.parts.fields import same
-from kinds.parts.formats import naming
+from kinds.parts.formats import requires_fields
 from kinds.parts.metadata import immutable
 
 STORED = Path("status", "storedVersions")
 COLUMN_TYPES = ("boolean", "date", "integer", "number", "string")
 COLUMN_FORMATS = ("byte", "date", "date-time", "double", "float", "int32", "int64", "password")
-MOST_SELECTABLE = 8
+MAX_SELECTABLE_FIELDS = 8
 APPROVAL = "api-approved.kubernetes.io"
 _SEE = "see https://github.com/kubernetes/enhancements/pull/1111"
 _SCALAR = (
@@ -92,7 +92,7 @@ def _after_spec(obj: Obj, old: Obj | None) -> Errors:
             "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in spec.versions[*].schema instead"
         )
         yield invalid(SPEC.child("preserveUnknownFields"), True, detail)
-    if spec.get("preserveUnknownFields") and any(map(schemas.has_defaults, schemas.of_versions(obj))):
+    if spec.get("preserveUnknownFields") and any(map(schemas.has_defaults, schemas.version_schemas(obj))):
         yield invalid(SPEC.child("preserveUnknownFields"), True, "must be false in order to use defaults in the schema")
 
 
@@ -171,7 +171,7 @@ def _spec(raw: Obj) -> Errors:
     if sum(bool(version.get("storage")) for version in versions) != 1:
         yield invalid(SPEC.child("versions"), listed, "must have exactly one version marked as storage version")
     wanted = spec.get("names") or {}
-    yield from naming("plural", "singular", "kind", "listKind")(wanted, SPEC.child("names"))
+    yield from requires_fields("plural", "singular", "kind", "listKind")(wanted, SPEC.child("names"))
     yield from _names(wanted, SPEC.child("names"))
     yield from _shared(spec)
 
@@ -226,7 +226,7 @@ def _served(holder: Obj, field: str, status: bool, path: Path) -> Errors:
         yield invalid(place, "", f"may only be set when {what}")
     elif fields:
         schema = schema or {}
-        if wrong := schemas.unreadable(schema):
+        if wrong := schemas.unsupported_field_error(schema):
             yield invalid(path.child("schema.openAPIV3Schema"), "", wrong)
         yield from _selectable(fields, schema, place)
 
@@ -249,7 +249,7 @@ def _labels(listed: list[str], path: Path) -> Errors:
 
 
 def _column(column: Obj, path: Path) -> Errors:
-    yield from naming("name")(column, path)
+    yield from requires_fields("name")(column, path)
     kind, form = column.get("type") or "", column.get("format") or ""
     detail = f"must be one of {','.join(COLUMN_TYPES)}"
     if kind not in COLUMN_TYPES:
@@ -296,8 +296,8 @@ def _selectable(fields: list[Obj], schema: Obj, path: Path) -> Errors:
         if target.get("type") not in {"string", "boolean", "integer"}:
             yield invalid(place, text, _SCALAR)
         yield from once(place, text, seen)
-    if len(seen) > MOST_SELECTABLE:
-        yield too_many(path, len(seen), MOST_SELECTABLE)
+    if len(seen) > MAX_SELECTABLE_FIELDS:
+        yield too_many(path, len(seen), MAX_SELECTABLE_FIELDS)
 
 
 def _follow(text: str, schema: Obj) -> Obj | None:

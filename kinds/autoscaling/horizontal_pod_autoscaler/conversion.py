@@ -11,7 +11,7 @@ import orjson
 
 from apimachinery import Obj
 from apimachinery.schema import ObjectNode, types
-from apimachinery.schema.nodes import Findings, Mismatch
+from apimachinery.schema.nodes import DecodeReport, TypeMismatchError
 from kinds.parts.fields import take
 
 _PREFIX = "autoscaling.alpha.kubernetes.io/"
@@ -92,7 +92,9 @@ def to_v2(obj: Obj) -> Obj:
     notes = (obj.get("metadata") or {}).get("annotations") or {}
     target = spec.pop("targetCPUUtilizationPercentage", None)
     metrics = [cpu_metric(target)] if target is not None else []
-    others = _noted(notes, METRICS, "Spec.metrics", lambda listed: [_each(one, _new, "target") for one in listed])
+    others = _decode_annotation(
+        notes, METRICS, "Spec.metrics", lambda listed: [_each(one, _new, "target") for one in listed]
+    )
     spec["metrics"] = [*(others or ()), *metrics] or [cpu_metric(DEFAULT_CPU)]
     if behavior := behavior_in(notes):
         spec["behavior"] = behavior
@@ -100,10 +102,12 @@ def to_v2(obj: Obj) -> Obj:
     if utilization is not None:
         resource = {"name": "cpu", "current": {"averageUtilization": utilization}}
         status["currentMetrics"] = [{"type": "Resource", "resource": resource}]
-    current = _noted(notes, _CURRENT, "Status.currentMetrics", lambda seen: [_each(m, _new, "current") for m in seen])
+    current = _decode_annotation(
+        notes, _CURRENT, "Status.currentMetrics", lambda seen: [_each(m, _new, "current") for m in seen]
+    )
     if current is not None:
         status["currentMetrics"] = current
-    conditions = _noted(notes, _CONDITIONS, "Status.conditions", list)
+    conditions = _decode_annotation(notes, _CONDITIONS, "Status.conditions", list)
     if conditions is not None:
         status["conditions"] = conditions
     return _assembled(obj, spec, status, {})
@@ -122,23 +126,23 @@ def _assembled(obj: Obj, spec: Obj, status: Obj, notes: dict[str, str]) -> Obj:
     return result | {"metadata": metadata}
 
 
-def _noted(notes: Obj, key: str, field: str, renamed: Callable[[Any], Any]) -> Any:
+def _decode_annotation(notes: Obj, key: str, field: str, renamed: Callable[[Any], Any]) -> Any:
     """An annotation, decoded as this field of v2; an invalid one, which users can write, counts as absent."""
     part, name = field.split(".")
     owner = cast(ObjectNode, types().by_name[f"io.k8s.api.autoscaling.v2.HorizontalPodAutoscaler{part}"])
     try:
         return owner.fields[name].node.decode(
-            renamed(orjson.loads(notes[key])), None, Findings(partial=part == "Status")
+            renamed(orjson.loads(notes[key])), None, DecodeReport(partial=part == "Status")
         )
-    except (KeyError, ValueError, TypeError, AttributeError, Mismatch):
+    except (KeyError, ValueError, TypeError, AttributeError, TypeMismatchError):
         return None
 
 
 def behavior_in(notes: Obj) -> Obj:
-    return _noted(notes, _BEHAVIOR, "Spec.behavior", lambda value: _spelled(value, str.lower)) or {}
+    return _decode_annotation(notes, _BEHAVIOR, "Spec.behavior", lambda value: _spelled(value, str.lower)) or {}
 
 
-def note_behavior(notes: Obj, behavior: Obj) -> None:
+def set_behavior_annotation(notes: Obj, behavior: Obj) -> None:
     notes[_BEHAVIOR] = orjson.dumps(_spelled(behavior, str.upper)).decode()
 
 

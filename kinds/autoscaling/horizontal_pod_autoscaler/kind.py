@@ -4,8 +4,8 @@ from apimachinery import Obj
 from apimachinery.fields import SPEC, Errors, Path, forbidden, invalid, required
 from apimachinery.kind import Kind, Rules
 from kinds.autoscaling.horizontal_pod_autoscaler import conversion
-from kinds.parts.cells import AGE, NAME, NONE, Cells, parts, quantity
-from kinds.parts.field_rules import NEW, TypeRules
+from kinds.parts.field_rules import NEW, TypeValidator
+from kinds.parts.table_cells import AGE, NAME, NONE, Cells, parts, quantity
 
 
 def horizontal_pod_autoscaler_v1(obj: Obj) -> None:
@@ -16,7 +16,7 @@ def horizontal_pod_autoscaler_v1(obj: Obj) -> None:
     given = conversion.behavior_in(annotations)
     # Here a rule without policies is refused, not completed.
     if given and all(rules.get("policies") for rules in given.values()) and _completed(given) != given:
-        conversion.note_behavior(annotations, _completed(given))
+        conversion.set_behavior_annotation(annotations, _completed(given))
 
 
 def horizontal_pod_autoscaler(obj: Obj) -> None:
@@ -54,7 +54,7 @@ def _metric(metric: Obj, path: Path) -> Errors:
 
 
 _PARTS = {"MetricSpec": _metric}
-_SPEC_RULES = TypeRules("autoscaling.v2.HorizontalPodAutoscalerSpec", _PARTS)
+_SPEC_RULES = TypeValidator("autoscaling.v2.HorizontalPodAutoscalerSpec", _PARTS)
 
 
 def validate(obj: Obj, old: Obj) -> Errors:

@@ -3,13 +3,13 @@
 from apimachinery import Obj, timestamps
 from apimachinery.fields import Path, Warnings
 from apimachinery.kind import Kind, Rules
-from apimachinery.selectable import Selectable, WithStatus, text
-from kinds.batch.job import status, writing
+from apimachinery.selectable import Selectable, StatusView, text
+from kinds.batch.job import status, strategy
 from kinds.batch.job import validation as job_validation
 from kinds.parts import ages
-from kinds.parts.cells import AGE, NAME, TEMPLATE, Cells, parts
+from kinds.parts.table_cells import AGE, NAME, TEMPLATE, Cells, parts
 from kinds.podspec import defaults
-from kinds.podspec.advice import is_changed, name, template_of
+from kinds.podspec.api_warnings import is_changed, name, template_of
 
 
 def default(obj: Obj) -> None:
@@ -82,10 +82,10 @@ JOB = Kind(
     first_status={},
     generation=("spec",),
     orphans_by_default=True,
-    prepare_for_create=writing.create,
-    finish=writing.label,
+    prepare_for_create=strategy.create,
+    finish=strategy.label,
     selectable=Selectable(
-        WithStatus,
+        StatusView,
         lambda view: {"status.successful": text((view.status or {}).get("succeeded", 0))},
         complaint='field label "{name}" not supported for Job',
     ),

@@ -7,7 +7,7 @@ from apimachinery import Obj, names
 from apimachinery.fields import SPEC, Errors, Path, invalid, not_supported, required
 from apimachinery.selectors import from_label_selector
 from kinds.batch.indexes import count_indexes
-from kinds.batch.job.writing import CONTROLLER_UID_LABELS, JOB_NAME_LABELS
+from kinds.batch.job.strategy import CONTROLLER_UID_LABELS, JOB_NAME_LABELS
 from kinds.parts.fields import take
 from kinds.parts.metadata import immutable, label_selector
 from kinds.podspec.validation import pod_template

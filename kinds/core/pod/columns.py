@@ -6,7 +6,7 @@ from typing import Any
 from apimachinery import Obj, timestamps
 from apimachinery.conditions import condition, is_true
 from kinds.parts import ages
-from kinds.parts.cells import NONE
+from kinds.parts.table_cells import NONE
 
 
 def conditions(pod: Obj) -> list[Obj] | None:
@@ -19,7 +19,7 @@ def conditions(pod: Obj) -> list[Obj] | None:
 
 
 @dataclass
-class _Tally:
+class _ContainerCounts:
     """Counters for containers and restarts."""
 
     ready: int = 0
@@ -40,7 +40,7 @@ def row(pod: Obj, now: float) -> list[Any]:
     reason = status.get("reason") or status.get("phase") or ""
     if condition(pod, "PodScheduled").get("reason") == "SchedulingGated":
         reason = "SchedulingGated"
-    counts, sidecar_counts = _Tally(), _Tally()
+    counts, sidecar_counts = _ContainerCounts(), _ContainerCounts()
     init_reason = _init_state(spec, status, sidecars, counts, sidecar_counts)
     reason = init_reason or reason
     if init_reason is None or is_true(pod, "Initialized"):
@@ -67,7 +67,9 @@ def row(pod: Obj, now: float) -> list[Any]:
     ]
 
 
-def _init_state(spec: Obj, status: Obj, sidecars: set[Any], counts: _Tally, sidecar_counts: _Tally) -> str | None:
+def _init_state(
+    spec: Obj, status: Obj, sidecars: set[Any], counts: _ContainerCounts, sidecar_counts: _ContainerCounts
+) -> str | None:
     """The state of the first unfinished init container, None if there is none."""
     for index, one in enumerate(status.get("initContainerStatuses") or ()):
         counts.add(one)
@@ -82,14 +84,14 @@ def _init_state(spec: Obj, status: Obj, sidecars: set[Any], counts: _Tally, side
             counts.ready += 1 if one.get("ready") else 0
             continue
         if terminated is not None:
-            return "Init:" + _ending(terminated)
+            return "Init:" + _termination_reason(terminated)
         if waiting.get("reason") and waiting["reason"] != "PodInitializing":
             return f"Init:{waiting['reason']}"
         return f"Init:{index}/{len(spec.get('initContainers') or ())}"
     return None
 
 
-def _ending(ended: Obj) -> str:
+def _termination_reason(ended: Obj) -> str:
     if ended.get("reason"):
         return str(ended["reason"])
     if ended.get("signal"):
@@ -97,7 +99,7 @@ def _ending(ended: Obj) -> str:
     return f"ExitCode:{ended.get('exitCode') or 0}"
 
 
-def _running_state(pod: Obj, reason: str, counts: _Tally) -> str:
+def _running_state(pod: Obj, reason: str, counts: _ContainerCounts) -> str:
     running = False
     error = ""
     for one in reversed((pod.get("status") or {}).get("containerStatuses") or ()):
@@ -107,7 +109,7 @@ def _running_state(pod: Obj, reason: str, counts: _Tally) -> str:
         if waiting.get("reason"):
             reason = waiting["reason"]
         elif terminated is not None:
-            reason = _ending(terminated)
+            reason = _termination_reason(terminated)
             if terminated.get("exitCode"):
                 error = reason
         elif one.get("ready") and state.get("running") is not None:

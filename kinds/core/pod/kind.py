@@ -3,17 +3,17 @@
 from msgspec import Struct
 
 from apimachinery import Obj
-from apimachinery.alike import Remembered, content
+from apimachinery.content_cache import ContentCache, content
 from apimachinery.kind import Kind, Rules
 from apimachinery.selectable import Metadata, Selectable
 from kinds.core.pod import columns as pod_columns
-from kinds.core.pod import status, writing
+from kinds.core.pod import status, strategy
 from kinds.core.pod import validation as pod_validation
-from kinds.parts.cells import AGE, NAME
+from kinds.parts.table_cells import AGE, NAME
 from kinds.podspec import defaults
-from kinds.podspec.advice import name, pod_spec
-from kinds.podspec.security import interpreted
-from kinds.podspec.validation import bearer_of, series
+from kinds.podspec.api_warnings import name, pod_spec
+from kinds.podspec.security import kubernetes_annotations
+from kinds.podspec.validation import spec_cache_key, validation_options
 
 
 class _PodSpec(Struct, gc=False):
@@ -59,14 +59,14 @@ def _read(pod: Pod) -> dict[str, str]:
 SELECTABLE = Selectable(Pod, _read, aliases={"spec.host": "spec.nodeName"})
 
 #: Caches the pod specs that cause no warnings.
-_silent: Remembered[bool] = Remembered()
+_silent: ContentCache[bool] = ContentCache()
 
 
 def pod(obj: Obj, old: Obj | None) -> list[str]:
     if old is not None:
         return []
-    spec, annotations = obj["spec"], interpreted(obj["metadata"].get("annotations") or {})
-    text = series(spec, bearer_of(spec, obj["metadata"]))
+    spec, annotations = obj["spec"], kubernetes_annotations(obj["metadata"].get("annotations") or {})
+    text = spec_cache_key(spec, validation_options(spec, obj["metadata"]))
     if text:
         text += content(annotations)
         if _silent.get(text):
@@ -109,12 +109,12 @@ POD = Kind(
     first_status={},
     generation=("spec",),
     returned_when_deleted=True,
-    prepare_for_create=writing.create,
-    prepare_for_update=writing.update,
-    status_update=writing.status_update,
-    through={"ephemeralcontainers": writing.ephemeral_containers_update, "resize": writing.resize_update},
+    prepare_for_create=strategy.create,
+    prepare_for_update=strategy.update,
+    status_update=strategy.status_update,
+    through={"ephemeralcontainers": strategy.ephemeral_containers_update, "resize": strategy.resize_update},
     kept_by_status=("deletionTimestamp", "ownerReferences"),
-    stored=writing.as_stored,
+    stored=strategy.as_stored,
     row_conditions=pod_columns.conditions,
     selectable=SELECTABLE,
 )

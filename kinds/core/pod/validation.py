@@ -10,7 +10,7 @@ from kinds.parts.fields import differences, same, take
 from kinds.parts.metadata import object_meta
 from kinds.podspec import containers, placement, resources
 from kinds.podspec.security import APP_ARMOR_PREFIX
-from kinds.podspec.validation import MIRROR, bearer_of, matching_profiles, pod_annotations, pod_spec
+from kinds.podspec.validation import MIRROR, matching_profiles, pod_annotations, pod_spec, validation_options
 
 ANNOTATIONS = Path("metadata", "annotations")
 UPDATABLE = (
@@ -26,7 +26,7 @@ def _whole(pod: Obj) -> Errors:
     """The rules that always apply to a pod, except those for metadata."""
     spec, meta = pod.get("spec") or {}, pod.get("metadata") or {}
     yield from pod_annotations(meta.get("annotations") or {}, spec, ANNOTATIONS)
-    yield from pod_spec(spec, SPEC, bearer_of(spec, meta))
+    yield from pod_spec(spec, SPEC, validation_options(spec, meta))
 
 
 def create(pod: Obj) -> Errors:

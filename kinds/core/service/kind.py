@@ -4,10 +4,10 @@ from apimachinery import Obj, names
 from apimachinery.fields import SPEC, Warnings
 from apimachinery.kind import Kind, Rules
 from apimachinery.selectable import in_spec
+from kinds.core.service import strategy
 from kinds.core.service import validation as service_validation
-from kinds.core.service import writing
 from kinds.parts.addresses import address, balancer_addresses, network
-from kinds.parts.cells import AGE, NAME, NONE, Cells, parts
+from kinds.parts.table_cells import AGE, NAME, NONE, Cells, parts
 
 
 def default(obj: Obj) -> None:
@@ -98,8 +98,8 @@ SERVICE = Kind(
     first_status={"loadBalancer": {}},
     created_by_put=True,
     returned_when_deleted=True,
-    prepare_for_create=writing.create,
-    prepare_for_update=writing.update,
+    prepare_for_create=strategy.create,
+    prepare_for_update=strategy.update,
     selectable=in_spec(clusterIP="", type=""),
-    shown=(b'"type":"ExternalName"', writing.shown),
+    shown=(b'"type":"ExternalName"', strategy.shown),
 )

@@ -5,7 +5,7 @@ from typing import Any
 
 from apimachinery import Obj, names
 from apimachinery.fields import SPEC, Errors, Path, duplicate, forbidden, invalid, not_supported, once, one_of, required
-from kinds.core.service.writing import needs_health_port
+from kinds.core.service.strategy import needs_health_port
 from kinds.parts.addresses import endpoint_address, load_balancer_status
 from kinds.parts.metadata import IMMUTABLE
 

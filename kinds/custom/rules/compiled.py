@@ -10,21 +10,21 @@ from apimachinery import Obj
 from apimachinery.cel import types
 from apimachinery.cel.ast import CelNode, Ident, nodes
 from apimachinery.cel.environment import Budget, Environment, Program
-from apimachinery.cel.errors import CelCompileError, CelError, CostExceeded, OutOfBudget
+from apimachinery.cel.errors import CelCompileError, CelError, CostExceededError, OutOfBudgetError
 from apimachinery.cel.types import ObjectTypes, Type
 from apimachinery.cel.values import NONE, Optional
 from apimachinery.fields import OMITTED, ErrorKind, FieldError, Path, invalid
-from kinds.custom.rules.declared import Declared, converter, declare, name_types
-from kinds.custom.rules.estimate import UNBOUNDED, estimate
+from kinds.custom.rules.cost_estimator import UNBOUNDED, estimate
+from kinds.custom.rules.decl_types import DeclType, converter, declare, name_types
 from kinds.custom.schema import Schema
 
 SELF, OLD = "self", "oldSelf"
-LONGEST_MESSAGE = 5 * 1024
+MAX_MESSAGE_BYTES = 5 * 1024
 _PART = re.compile(r"\.([^.\[\]]+)|\['((?:[^'\\]|\\.)*)'\]")
 _UNQUOTED = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v", "'": "'", "\\": "\\"}
 
 
-class Stop(Exception):
+class AbortValidationError(Exception):
     """Aborts the evaluation of an object's remaining CEL rules after a cost limit was exceeded."""
 
 
@@ -67,7 +67,7 @@ class CompiledRule:
         return message.strip()
 
 
-def _worst(program: Program, declared: Declared) -> int:
+def _worst(program: Program, declared: DeclType) -> int:
     try:
         return estimate(program.tree, declared)
     except RecursionError:
@@ -113,13 +113,13 @@ class RuleNode:
     def run(self, value: Any, old: Any, path: Path, budget: Budget, *, unchanged: bool) -> Iterator[FieldError]:
         """Evaluates the rules for one value and yields errors; `old` is None without an old value.
 
-        For an unchanged value, errors of all but transition rules are `tolerated` (ratcheting). Raises `Stop` after the
-        last error if no further rule may run.
+        For an unchanged value, errors of all but transition rules are `tolerated` (ratcheting). Raises
+        `AbortValidationError` after the last error if no further rule may run.
         """
         kind = self.schema.types[0] if self.schema.types else ""
         if budget.remaining <= 0:
-            yield invalid(path, kind, str(OutOfBudget()))
-            raise Stop
+            yield invalid(path, kind, str(OutOfBudgetError()))
+            raise AbortValidationError
         current, former = self.value(value), self.value(old)
         plain = {SELF: current, OLD: former}
         optional = {SELF: current, OLD: NONE if old is None else Optional(former)}
@@ -135,8 +135,8 @@ class RuleNode:
                 fits = rule.program.run(bindings, budget)
             except CelError as error:
                 yield invalid(path, kind, _failure(error, rule))
-                if isinstance(error, CostExceeded | OutOfBudget):
-                    raise Stop from None
+                if isinstance(error, CostExceededError | OutOfBudgetError):
+                    raise AbortValidationError from None
                 continue
             if fits is True:
                 continue
@@ -155,17 +155,17 @@ class RuleNode:
         if rule.message is not None:
             try:
                 detail = rule.message.run(bindings, budget).strip()
-            except OutOfBudget:
+            except OutOfBudgetError:
                 what = "messageExpression evaluation failed due to running out of cost budget"
                 yield invalid(path, value, f"{what}, no further validation rules will be run")
-                raise Stop from None
-            except CostExceeded:
+                raise AbortValidationError from None
+            except CostExceededError:
                 what = "no further validation rules will be run due to call cost exceeds limit for messageExpression"
                 yield invalid(path, value, f'{what}: "{rule.raw["messageExpression"]}"')
-                raise Stop from None
+                raise AbortValidationError from None
             except CelError:
                 detail = ""
-            if len(detail.encode()) > LONGEST_MESSAGE or "\n" in detail:
+            if len(detail.encode()) > MAX_MESSAGE_BYTES or "\n" in detail:
                 detail = ""
         if not detail:
             detail = rule.shown if rule.raw.get("message") else f"failed rule: {rule.shown}"
@@ -173,9 +173,9 @@ class RuleNode:
 
 
 def _failure(error: CelError, rule: CompiledRule) -> str:
-    if isinstance(error, OutOfBudget):
+    if isinstance(error, OutOfBudgetError):
         return str(error)
-    if isinstance(error, CostExceeded):
+    if isinstance(error, CostExceededError):
         what = "no further validation rules will be run due to call cost exceeds limit for rule"
         return f"'{error}': {what}: {rule.shown}"
     if str(error).startswith("no such overload"):

@@ -14,7 +14,7 @@ from skiff_pb.csi import csi_pb2 as csi
 
 _NODE = csi.DESCRIPTOR.services_by_name["Node"]
 #: What a driver may be able to do. With VOLUME_MOUNT_GROUP, it applies a pod's fsGroup itself.
-CAN = csi.NodeServiceCapability.RPC
+NODE_CAPABILITY = csi.NodeServiceCapability.RPC
 #: Seconds for a call, as upstream: mounting may need to format a disk.
 TIMEOUT = 120.0
 
@@ -55,7 +55,7 @@ class CsiSource:
     is_ephemeral: bool = False
 
 
-def of_volume(name: str, spec: Obj, read_only: bool) -> CsiSource:
+def source_from_pv(name: str, spec: Obj, read_only: bool) -> CsiSource:
     """Builds a CsiSource from the spec of a PersistentVolume with a `csi` source."""
     source = spec["csi"]
     return CsiSource(
@@ -74,12 +74,12 @@ def of_volume(name: str, spec: Obj, read_only: bool) -> CsiSource:
     )
 
 
-def of_pod(pod: Pod, volume: Volume) -> CsiSource:
+def source_from_inline_volume(pod: Pod, volume: Volume) -> CsiSource:
     digest = hashlib.sha256(f"{pod.uid}{volume.name}".encode()).hexdigest()
     source: Obj = {**(volume.csi or {}), "volumeHandle": f"csi-{digest}"}
     if secret := source.get("nodePublishSecretRef"):
         source["nodePublishSecretRef"] = {**secret, "namespace": pod.metadata.namespace}
-    made = of_volume(volume.name, {"csi": source, "accessModes": ["ReadWriteOnce"]}, read_only=False)
+    made = source_from_pv(volume.name, {"csi": source, "accessModes": ["ReadWriteOnce"]}, read_only=False)
     return replace(made, is_ephemeral=True)
 
 
@@ -87,7 +87,7 @@ def _secret(reference: Obj | None) -> SecretName | None:
     return (reference.get("namespace") or "", reference["name"]) if reference else None
 
 
-class CallError(VolumeError):
+class CsiCallError(VolumeError):
     """A CSI call failed. Carries the driver's message and gRPC code."""
 
     def __init__(self, words: str, code: Code) -> None:
@@ -100,24 +100,24 @@ class CallError(VolumeError):
         return self.code not in _UNCERTAIN
 
 
-class Driver:
+class CsiNodeClient:
     def __init__(self, name: str, socket: str) -> None:
         self.name, self.socket = name, socket
         self._channel = Http2Channel(f"unix://{socket}")
         self._capabilities: frozenset[int] | None = None
 
     async def call(self, method: str, request: Any, timeout: float = 0.0) -> Any:
-        """Calls a method of the CSI Node service. Raises `CallError`."""
+        """Calls a method of the CSI Node service. Raises `CsiCallError`."""
         try:
             return await self._channel.unary(_NODE, method, request, timeout=timeout or TIMEOUT)
         except RpcError as error:
-            raise CallError(error.told, error.code) from error
+            raise CsiCallError(error.told, error.code) from error
 
     async def node(self) -> csi.NodeGetInfoResponse:
         return await self.call("NodeGetInfo", csi.Empty())
 
     async def can(self, capability: int) -> bool:
-        """Returns whether the driver has a NodeServiceCapability, a value of `CAN`."""
+        """Returns whether the driver has a NodeServiceCapability, a value of `NODE_CAPABILITY`."""
         if self._capabilities is None:
             response = await self.call("NodeGetCapabilities", csi.Empty())
             self._capabilities = frozenset(one.rpc.type for one in response.capabilities)
@@ -125,7 +125,7 @@ class Driver:
 
     async def capability(self, source: CsiSource, group: int | None) -> csi.VolumeCapability:
         """Builds the CSI VolumeCapability for a volume and a pod's fsGroup."""
-        finer = await self.can(CAN.SINGLE_NODE_MULTI_WRITER)
+        finer = await self.can(NODE_CAPABILITY.SINGLE_NODE_MULTI_WRITER)
         mode = _MODES.get(next(iter(source.access_modes), "ReadWriteOnce"), (_Mode.UNKNOWN,) * 2)[finer]
         result = csi.VolumeCapability(access_mode=_Mode(mode=mode))
         if source.is_block:
@@ -133,7 +133,7 @@ class Driver:
             return result
         result.mount.fs_type = source.fs_type
         result.mount.mount_flags.extend(source.mount_options)
-        if group is not None and await self.can(CAN.VOLUME_MOUNT_GROUP):
+        if group is not None and await self.can(NODE_CAPABILITY.VOLUME_MOUNT_GROUP):
             result.mount.volume_mount_group = str(group)
         return result
 

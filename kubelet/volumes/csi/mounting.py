@@ -21,30 +21,37 @@ from component_base.isolated_io import isolated
 from component_base.locks import Locks
 from component_base.rpc import Code
 from component_base.tasks import all_of, wait_at_most
-from kubeclient.agreements.volumes import CsiVolume
+from kubeclient.contracts.volumes import CsiVolume
 from kubelet.api import Api
 from kubelet.pod import Pod
 from kubelet.volumes.csi import records
-from kubelet.volumes.csi.driver import CAN, CallError, CsiSource, Driver, SecretName
-from kubelet.volumes.csi.records import FOLDER, DriverRecord, Finder, Unstager, undo
-from kubelet.volumes.grants import new_token
+from kubelet.volumes.csi.driver import NODE_CAPABILITY, CsiCallError, CsiNodeClient, CsiSource, SecretName
+from kubelet.volumes.csi.records import FOLDER, CsiDriverLookup, CsiVolumeRecord, Unstager, undo
 from kubelet.volumes.mounts import Mounts
-from kubelet.volumes.payload import AttachLimitReached, NodeIsFull, NotAttachedYet, VolumeError
+from kubelet.volumes.payload import AttachLimitError, AttachSlotsFullError, NotAttachedError, VolumeError
+from kubelet.volumes.projected_credentials import new_token
 from skiff_pb.csi import csi_pb2 as csi
 
 REPUBLISH = 100.0
 #: Seconds until the Node's status must list a volume that is to be mounted.
-REPORT_PATIENCE = 30.0
+IN_USE_REPORT_TIMEOUT = 30.0
 #: Seconds that a pod waits on a node to which its driver can attach no more volumes. Another pod may end in this time.
-ATTACH_PATIENCE = 123.0
+ATTACH_LIMIT_TIMEOUT = 123.0
 POD_INFO = "csi.storage.k8s.io/"
 
 
-class CsiVolumes:
+class CsiMounter:
     """Stages, publishes and unpublishes CSI volumes, and tracks the Node's volumesInUse."""
 
     def __init__(
-        self, root: Path, node: str, api: Api, drivers: Finder, mounts: Mounts, clock: Clock, notify: Callable[[], None]
+        self,
+        root: Path,
+        node: str,
+        api: Api,
+        drivers: CsiDriverLookup,
+        mounts: Mounts,
+        clock: Clock,
+        notify: Callable[[], None],
     ) -> None:
         """`notify` is called when the volumes `in_use` have changed: the Node's status should soon report them."""
         self._root, self._node, self._api = root, node, api
@@ -52,7 +59,7 @@ class CsiVolumes:
         #: Volumes that drivers have published for this kubelet, and when they must be called again to update them.
         self._again: dict[Path, float] = {}
         #: By the directory of each pod's volume.
-        self._records = records.of_pods(root)
+        self._records = records.load_published(root)
         #: Volumes of which nothing is mounted, because their drivers have rejected it.
         self._refused: set[Path] = set()
         #: Volumes of which something is or was mounted, also by an earlier kubelet, whatever drivers reject later.
@@ -62,7 +69,7 @@ class CsiVolumes:
         self._full: dict[Path, float] = {}
         #: By driver and handle: CSI wants one call at a time for each volume.
         self._locks = Locks()
-        left = records.without_pods(root, self._records)
+        left = records.load_orphaned(root, self._records)
         self.unstager = Unstager(left, drivers, mounts, clock, self._locks, notify)
         self._notify = notify
         self._reported: frozenset[str] = frozenset()
@@ -86,32 +93,38 @@ class CsiVolumes:
             if record is None or due or not await isolated(record.target, self._is_there, record.target):
                 try:
                     record = await self._publish(pod, source, driver, about, home)
-                except NodeIsFull as error:
+                except AttachSlotsFullError as error:
                     if about.get("nodeAllocatableUpdatePeriodSeconds"):
                         await self._wait_for_room(source, home, error)
                     raise
                 self._full.pop(home, None)
                 self._again[home] = self._clock.now() + REPUBLISH if about.get("requiresRepublish") else math.inf
         group = pod.spec.securityContext.fsGroup
-        ours = group is not None and _gives_to_group(source, about) and not await driver.can(CAN.VOLUME_MOUNT_GROUP)
+        ours = (
+            group is not None
+            and _supports_fs_group(source, about)
+            and not await driver.can(NODE_CAPABILITY.VOLUME_MOUNT_GROUP)
+        )
         return record.target, ours
 
-    async def _wait_for_room(self, source: CsiSource, home: Path, error: NodeIsFull) -> None:
-        """Raises `AttachLimitReached` if that has taken too long."""
+    async def _wait_for_room(self, source: CsiSource, home: Path, error: AttachSlotsFullError) -> None:
+        """Raises `AttachLimitError` if that has taken too long."""
         now = self._clock.monotonic()
-        if now - self._full.setdefault(home, now) >= ATTACH_PATIENCE:
+        if now - self._full.setdefault(home, now) >= ATTACH_LIMIT_TIMEOUT:
             del self._full[home]
             await self._drivers.ask_again(source.driver)
             text = "Node has reached its volume attachment limit, rejecting pod"
-            raise AttachLimitReached(f"{text}: {error}") from error
+            raise AttachLimitError(f"{text}: {error}") from error
 
-    async def _publish(self, pod: Pod, source: CsiSource, driver: Driver, about: Obj, home: Path) -> DriverRecord:
+    async def _publish(
+        self, pod: Pod, source: CsiSource, driver: CsiNodeClient, about: Obj, home: Path
+    ) -> CsiVolumeRecord:
         attaches = not source.is_ephemeral and about.get("attachRequired") is not False
         attached = await self._attachment(source) if attaches else {}
-        stages = not source.is_ephemeral and await driver.can(CAN.STAGE_UNSTAGE_VOLUME)
+        stages = not source.is_ephemeral and await driver.can(NODE_CAPABILITY.STAGE_UNSTAGE_VOLUME)
         staging, target = self._places(pod, source, home)
         paths = str(target), str(staging) if stages else ""
-        record = DriverRecord(source.driver, source.handle, *paths, source.is_ephemeral, attaches, source.read_only)
+        record = CsiVolumeRecord(source.driver, source.handle, *paths, source.is_ephemeral, attaches, source.read_only)
         is_first = record.unique_name not in self.in_use()
         await asyncio.to_thread(records.write, home, record)
         self._records[home] = record
@@ -167,14 +180,14 @@ class CsiVolumes:
             await self._begin(home, driver, "NodePublishVolume", publish)
         return record
 
-    async def _begin(self, home: Path, driver: Driver, method: str, request: Any) -> None:
+    async def _begin(self, home: Path, driver: CsiNodeClient, method: str, request: Any) -> None:
         """The first call for a volume. If the driver rejects it for good, and no call has succeeded before, nothing
         must be undone: a driver that does not know the volume would reject that, too.
         """
         self._refused.discard(home)
         try:
             await driver.call(method, request)
-        except CallError as error:
+        except CsiCallError as error:
             if error.is_final and home not in self._begun:
                 self._refused.add(home)
             raise
@@ -186,7 +199,7 @@ class CsiVolumes:
         self._full = {home: since for home, since in self._full.items() if not home.is_relative_to(pod)}
         await all_of(*(self._take_back(home, one) for home, one in self._records.items() if home.is_relative_to(pod)))
 
-    async def _take_back(self, home: Path, record: DriverRecord) -> None:
+    async def _take_back(self, home: Path, record: CsiVolumeRecord) -> None:
         driver = self._drivers.find(record.driverName)
         async with self._locks.of((record.driverName, record.volumeHandle)):
             others = [one for at, one in self._records.items() if at != home and at not in self._refused]
@@ -226,9 +239,9 @@ class CsiVolumes:
         self._reported = frozenset(names)
         self._news.set()
 
-    async def _until_reported(self, record: DriverRecord) -> None:
+    async def _until_reported(self, record: CsiVolumeRecord) -> None:
         """Until then the volume could be detached, and given to another node, while it is mounted here."""
-        until = self._clock.monotonic() + REPORT_PATIENCE
+        until = self._clock.monotonic() + IN_USE_REPORT_TIMEOUT
         self._notify()
         while record.unique_name not in self._reported:
             if self._clock.monotonic() >= until:
@@ -237,17 +250,17 @@ class CsiVolumes:
             self._news.clear()
             await wait_at_most(until - self._clock.monotonic(), self._news, self._clock)
 
-    def writable(self) -> list[tuple[str, DriverRecord]]:
+    def writable(self) -> list[tuple[str, CsiVolumeRecord]]:
         """Returns (PersistentVolume name, record) once for each volume that is mounted read-write."""
         records = [(home, self._records[home]) for home in self._again]
         found = {home.name: one for home, one in records if not one.ephemeral and not one.read_only}
         return sorted(found.items())
 
-    def published(self, target: str) -> DriverRecord | None:
+    def published(self, target: str) -> CsiVolumeRecord | None:
         """Returns the record of the volume published at a path, or None."""
         return next((record for record in self._records.values() if record.target == target), None)
 
-    def driver(self, record: DriverRecord) -> Driver:
+    def driver(self, record: CsiVolumeRecord) -> CsiNodeClient:
         """Returns the client for a record's CSI driver. Raises VolumeError if it is not registered."""
         return self._drivers.find(record.driverName)
 
@@ -282,20 +295,20 @@ class CsiVolumes:
         return about
 
     async def _attachment(self, source: CsiSource) -> Mapping[str, str]:
-        """The data that attaching has returned for the driver. Raises `NotAttachedYet` until then."""
+        """The data that attaching has returned for the driver. Raises `NotAttachedError` until then."""
         name = CsiVolume(source.driver, source.handle).attachment(self._node)
         try:
             found = await self._api.get(f"/apis/storage.k8s.io/v1/volumeattachments/{name}")
         except StatusError as error:
             text = f"volume {source.handle} has GET error for volume attachment {name}: {error.message}"
-            raise (NotAttachedYet if error.code == 404 else VolumeError)(text) from error
+            raise (NotAttachedError if error.code == 404 else VolumeError)(text) from error
         if found["metadata"].get("deletionTimestamp"):
             raise VolumeError(f"volume attachment {name} of volume {source.handle} is being deleted")
         status = found.get("status") or {}
         if not status.get("attached"):
             is_full = (status.get("attachError") or {}).get("errorCode") == Code.RESOURCE_EXHAUSTED
             text = f"volume {source.handle} is not attached for volume attachment {name}"
-            raise (NodeIsFull if is_full else NotAttachedYet)(text)
+            raise (AttachSlotsFullError if is_full else NotAttachedError)(text)
         return status.get("attachmentMetadata") or {}
 
     async def secret(self, name: SecretName | None) -> dict[str, str]:
@@ -309,7 +322,7 @@ class CsiVolumes:
             raise VolumeError(f"Secret {'/'.join(name)} has values that are no text, and drivers take text") from error
 
 
-def _gives_to_group(source: CsiSource, about: Obj) -> bool:
+def _supports_fs_group(source: CsiSource, about: Obj) -> bool:
     """If the driver does not say, fsGroup only applies to volumes with a filesystem that no other node can use."""
     policy = about.get("fsGroupPolicy") or "ReadWriteOnceWithFSType"
     if source.read_only or source.is_block or policy == "None":

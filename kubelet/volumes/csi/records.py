@@ -14,8 +14,8 @@ from component_base.isolated_io import isolated
 from component_base.locks import Locks
 from component_base.pki import write_private
 from component_base.rpc import Code
-from kubeclient.agreements.volumes import CsiVolume
-from kubelet.volumes.csi.driver import CallError, Driver
+from kubeclient.contracts.volumes import CsiVolume
+from kubelet.volumes.csi.driver import CsiCallError, CsiNodeClient
 from kubelet.volumes.mounts import Mounts, unmount_all
 from kubelet.volumes.payload import VolumeError
 from skiff_pb.csi import csi_pb2 as csi
@@ -25,7 +25,7 @@ FOLDER = "kubernetes.io~csi"
 NAME = "vol_data.json"
 
 
-class DriverRecord(msgspec.Struct, frozen=True):
+class CsiVolumeRecord(msgspec.Struct, frozen=True):
     """The persisted record (vol_data.json) of one CSI volume of one pod."""
 
     driverName: str
@@ -42,18 +42,18 @@ class DriverRecord(msgspec.Struct, frozen=True):
         return CsiVolume(self.driverName, self.volumeHandle).unique_name
 
 
-class Finder(Protocol):
-    def find(self, name: str) -> Driver: ...
+class CsiDriverLookup(Protocol):
+    def find(self, name: str) -> CsiNodeClient: ...
     async def ask_again(self, name: str) -> None: ...
 
 
-def of_pods(root: Path) -> dict[Path, DriverRecord]:
+def load_published(root: Path) -> dict[Path, CsiVolumeRecord]:
     """Loads the CSI volume records of all pods, keyed by volume directory."""
     files = (root / "pods").glob(f"*/volumes/{FOLDER}/*/{NAME}")
-    return {file.parent: record for file, record in _whole(files)}
+    return {file.parent: record for file, record in _read_valid(files)}
 
 
-def without_pods(root: Path, used: Mapping[Path, DriverRecord]) -> dict[str, DriverRecord]:
+def load_orphaned(root: Path, used: Mapping[Path, CsiVolumeRecord]) -> dict[str, CsiVolumeRecord]:
     """Loads the records of staged volumes that no pod uses, keyed by staging path.
 
     A pod's record takes precedence over a staging record, since it is removed last.
@@ -61,23 +61,23 @@ def without_pods(root: Path, used: Mapping[Path, DriverRecord]) -> dict[str, Dri
     plugins = root / "plugins/kubernetes.io/csi"
     files = (*plugins.glob("*/*/globalmount.json"), *plugins.glob("volumeDevices/staging/*.json"))
     staged = {record.staging for record in used.values()}
-    return {record.staging: record for _, record in _whole(files) if record.staging not in staged}
+    return {record.staging: record for _, record in _read_valid(files) if record.staging not in staged}
 
 
-def _whole(files: Iterable[Path]) -> Iterator[tuple[Path, DriverRecord]]:
+def _read_valid(files: Iterable[Path]) -> Iterator[tuple[Path, CsiVolumeRecord]]:
     for file in files:
         try:
-            yield file, msgspec.json.decode(file.read_bytes(), type=DriverRecord)
+            yield file, msgspec.json.decode(file.read_bytes(), type=CsiVolumeRecord)
         except msgspec.MsgspecError as error:  # as after a power cut, which has ended all mounts, too
             log.error("%s is damaged, so its volume is forgotten: %s", file, error)
 
 
-def write(home: Path, record: DriverRecord) -> None:
+def write(home: Path, record: CsiVolumeRecord) -> None:
     Path(record.target).parent.mkdir(mode=0o750, parents=True, exist_ok=True)
     write_private(home / NAME, msgspec.json.encode(record))
 
 
-def forget(home: Path, record: DriverRecord) -> None:
+def forget(home: Path, record: CsiVolumeRecord) -> None:
     target = Path(record.target)
     if target.is_file() and target.stat().st_size == 0:
         target.unlink()  # on which a device was mounted
@@ -86,15 +86,15 @@ def forget(home: Path, record: DriverRecord) -> None:
     remove_empty(home)
 
 
-def note_staged(record: DriverRecord) -> None:
+def note_staged(record: CsiVolumeRecord) -> None:
     write_private(Path(f"{record.staging}.json"), msgspec.json.encode(record))
 
 
-def drop_note(record: DriverRecord) -> None:
+def drop_note(record: CsiVolumeRecord) -> None:
     Path(f"{record.staging}.json").unlink(missing_ok=True)
 
 
-def forget_staged(record: DriverRecord) -> None:
+def forget_staged(record: CsiVolumeRecord) -> None:
     remove_empty(Path(record.staging))
     drop_note(record)
     remove_empty(Path(record.staging).parent)
@@ -120,8 +120,8 @@ class Unstager:
 
     def __init__(
         self,
-        left: dict[str, DriverRecord],
-        drivers: Finder,
+        left: dict[str, CsiVolumeRecord],
+        drivers: CsiDriverLookup,
         mounts: Mounts,
         clock: Clock,
         locks: Locks,
@@ -144,7 +144,7 @@ class Unstager:
                 await self.unstage(staging)
             pause = min(2 * pause, LONGEST_PAUSE)
 
-    async def leave(self, record: DriverRecord) -> None:
+    async def leave(self, record: CsiVolumeRecord) -> None:
         """Queues a volume for unstaging after its last pod has unpublished it. The caller holds the volume's lock."""
         await asyncio.to_thread(note_staged, record)
         self.left[record.staging] = record
@@ -180,15 +180,15 @@ class Unstager:
             self._use_changed()
 
 
-async def undo(driver: Driver, method: str, request: Any, path: str, mounts: Mounts) -> None:
-    """Calls NodeUnpublishVolume or NodeUnstageVolume. Raises `CallError` or OSError.
+async def undo(driver: CsiNodeClient, method: str, request: Any, path: str, mounts: Mounts) -> None:
+    """Calls NodeUnpublishVolume or NodeUnstageVolume. Raises `CsiCallError` or OSError.
 
     On NOT_FOUND, unmounts the path itself: the volume was deleted while mounted, as happens after a forced pod
     deletion.
     """
     try:
         await driver.call(method, request)
-    except CallError as error:
+    except CsiCallError as error:
         if error.code is not Code.NOT_FOUND:
             raise
         await isolated(path, unmount_all, mounts, Path(path))

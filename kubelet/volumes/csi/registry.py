@@ -1,6 +1,6 @@
 """The CSI drivers of this node, each with a socket in `plugins_registry` that tells where it listens.
 
-`NodeInfo` publishes them in the node's CSINode, which schedulers and controllers read, and on the Node.
+`CsiNodeInfoManager` publishes them in the node's CSINode, which schedulers and controllers read, and on the Node.
 """
 
 import asyncio
@@ -18,23 +18,23 @@ from component_base.http2.channel import Http2Channel
 from component_base.linux import watched
 from component_base.rpc import RpcError
 from component_base.tasks import wait_at_most
-from kubeclient.agreements.volumes import CSI_DRIVERS, CSI_NODES, CsiDriver
+from kubeclient.contracts.volumes import CSI_DRIVERS, CSI_NODES, CsiDriver
 from kubeclient.failures import failures
-from kubeclient.informer import Informer, Source
+from kubeclient.informer import Informer, ListerWatcher
 from kubelet.api import Api, node_path
-from kubelet.devices.claims import DeviceDrivers
+from kubelet.devices.dra_manager import DraDriverRegistry
 from kubelet.devices.plugins import DevicePlugins
-from kubelet.volumes.csi.driver import Driver
+from kubelet.volumes.csi.driver import CsiNodeClient
 from kubelet.volumes.payload import VolumeError
 from skiff_pb.csi import csi_pb2 as csi
 from skiff_pb.csi import registration_pb2 as registration
 
 NODE_IDS = "csi.volume.kubernetes.io/nodeid"
-MOST = (1 << 31) - 1
+MAX_INT32 = (1 << 31) - 1
 ATTEMPTS = 5
 
 
-class NodeInfo:
+class CsiNodeInfoManager:
     def __init__(self, api: Api, node: str) -> None:
         self._api, self._node = api, node
         self._writing = asyncio.Lock()
@@ -56,7 +56,7 @@ class NodeInfo:
             await self._label(driver, info.node_id, segments)
             entry: Obj = {"name": driver, "nodeID": info.node_id, "topologyKeys": sorted(segments) or None}
             if info.max_volumes_per_node > 0:
-                entry["allocatable"] = {"count": min(info.max_volumes_per_node, MOST)}
+                entry["allocatable"] = {"count": min(info.max_volumes_per_node, MAX_INT32)}
             await self._write(driver, _without_nulls(entry))
 
     async def remove(self, driver: str) -> None:
@@ -127,16 +127,16 @@ RETRY, MAX_RETRY = 1.0, 30.0
 TIMEOUT = 10.0
 
 
-class Drivers:
+class PluginManager:
     """Registers the CSI drivers, DRA drivers and device plugins whose sockets are in `plugins_registry`."""
 
     def __init__(
         self,
         root: Path,
-        info: NodeInfo,
+        info: CsiNodeInfoManager,
         clock: Clock,
         notify: Callable[[], None],
-        devices: DeviceDrivers | None = None,
+        devices: DraDriverRegistry | None = None,
         plugins: DevicePlugins | None = None,
     ) -> None:
         """`notify`: there is a new driver, for which pods may wait. `devices` and `plugins` get those of devices."""
@@ -147,10 +147,10 @@ class Drivers:
         self._meetings: dict[Socket, asyncio.Task[None]] = {}
         #: CSI drivers that may be in the CSINode, and those that are registered.
         self._published: dict[Socket, str] = {}
-        self._by_socket: dict[Socket, Driver] = {}
+        self._by_socket: dict[Socket, CsiNodeClient] = {}
         self._wake = asyncio.Event()
 
-    def find(self, name: str) -> Driver:
+    def find(self, name: str) -> CsiNodeClient:
         """Returns a registered CSI driver by name. Raises VolumeError."""
         for driver in self._by_socket.values():
             if driver.name == name:
@@ -222,8 +222,8 @@ class Drivers:
                 if endpoint.parent.name == self.folder.name:
                     endpoint = self.folder / endpoint.name
                 rejection = await self._plugins.arrived(info.name, info.supported_versions, str(endpoint))
-            elif not (rejection := _complaint(info)):
-                driver, self._published[socket] = Driver(info.name, info.endpoint or path), info.name
+            elif not (rejection := _validate_plugin(info)):
+                driver, self._published[socket] = CsiNodeClient(info.name, info.endpoint or path), info.name
                 await self._info.install(driver.name, await driver.node())
             response = registration.RegistrationStatus(plugin_registered=not rejection, error=rejection)
             await channel.unary(_REGISTRATION, "NotifyRegistrationStatus", response, timeout=TIMEOUT)
@@ -260,7 +260,7 @@ class Drivers:
         return True
 
 
-def _complaint(info: registration.PluginInfo) -> str:
+def _validate_plugin(info: registration.PluginInfo) -> str:
     if info.type != "CSIPlugin":
         return f"no handler registered for plugin type: {info.type}"
     majors = {version.lstrip("v").partition(".")[0] for version in info.supported_versions}
@@ -269,13 +269,13 @@ def _complaint(info: registration.PluginInfo) -> str:
     return ""
 
 
-class VolumeLimits:
+class VolumeLimitUpdater:
     """Refreshes CSI attach limits as often as each CSIDriver's `nodeAllocatableUpdatePeriodSeconds` specifies.
 
     A limit can change, for example when a network card is attached.
     """
 
-    def __init__(self, drivers: Drivers, api: Source, clock: Clock) -> None:
+    def __init__(self, drivers: PluginManager, api: ListerWatcher, clock: Clock) -> None:
         self._drivers = drivers
         self._about = Informer(api, CSI_DRIVERS, CsiDriver, clock)
         self._about.add_key_handler(lambda name: self._news.set())

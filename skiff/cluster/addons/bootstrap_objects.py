@@ -12,7 +12,7 @@ from apimachinery.patch import merge_patch
 from apimachinery.patch.last_applied import ANNOTATION as LAST_APPLIED
 from component_base.clock import Clock
 from controller_manager import entry
-from kubeclient.agreements.volumes import CLASSES, StorageClass, default_class
+from kubeclient.contracts.volumes import CLASSES, StorageClass, default_class
 from kubeclient.rest import MERGE, RestClient
 from skiff.cluster.addons import gateway_api, manifests
 from skiff.cluster.config.settings import ClusterSettings

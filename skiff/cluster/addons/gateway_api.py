@@ -10,7 +10,7 @@ from pathlib import Path
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
-from kubeclient.agreements.routes import GATEWAY_CONTROLLER
+from kubeclient.contracts.routes import GATEWAY_CONTROLLER
 from kubeclient.rest import RestClient
 from skiff.cluster.addons.manifests import LABELS
 

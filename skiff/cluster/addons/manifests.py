@@ -10,9 +10,9 @@ from pathlib import Path
 from string import Template
 
 from apimachinery import Obj
-from kubeclient.agreements.node_folders import STORAGE_CLASS
-from kubeclient.agreements.routes import INGRESS_CONTROLLER
-from kubeclient.agreements.volumes import DEFAULT_CLASS
+from kubeclient.contracts.local_path_volumes import STORAGE_CLASS
+from kubeclient.contracts.routes import INGRESS_CONTROLLER
+from kubeclient.contracts.volumes import DEFAULT_CLASS
 from skiff.cluster.config.settings import ClusterSettings
 
 KUBELET_CLIENT = "kube-apiserver-kubelet-client"

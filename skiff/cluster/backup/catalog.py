@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from kubeclient.agreements.node_folders import VOLUME_NAME
+from kubeclient.contracts.local_path_volumes import VOLUME_NAME
 from skiff.cluster.config.settings import SettingsError
 
 NODE_TAG, VOLUMES_TAG = "skiff-node", "skiff-volumes"

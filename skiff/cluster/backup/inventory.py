@@ -8,7 +8,7 @@ import httpx
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError, tolerate
-from kubeclient.agreements.volumes import VOLUMES
+from kubeclient.contracts.volumes import VOLUMES
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError

@@ -14,7 +14,7 @@ import msgspec
 
 from component_base.durability import make_directories, sync_directory, sync_filesystem
 from component_base.pki import write_private
-from component_base.shared_trees import remove_tree
+from component_base.safe_paths import remove_tree
 from skiff.cluster.backup.archive import Summary
 from skiff.cluster.config.settings import Layout, SettingsError
 

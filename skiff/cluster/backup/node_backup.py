@@ -10,7 +10,7 @@ from pathlib import Path
 from apimachinery import Obj
 from component_base.clock import SystemClock
 from component_base.rpc import RpcError
-from component_base.shared_trees import deepest_first
+from component_base.safe_paths import deepest_first
 from kinds.parts import ages
 from kubelet.volumes.standard import ClaimRecord, StandardVolumes, is_standard
 from skiff.cluster.backup import catalog, datastore, hooks, images, inventory, journal, retention, worker_passwords

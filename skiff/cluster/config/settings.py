@@ -19,7 +19,7 @@ import msgspec
 from apimachinery.names import dns1123_subdomain
 from component_base.hosts import authority
 from kinds.networking.service_ranges import Network
-from kubeclient.agreements.load_balancers import Pool
+from kubeclient.contracts.load_balancers import LoadBalancerIPPool
 from skiff.cluster.config.schedule import DEFAULT_KEEP, DEFAULT_SECONDS, Backups
 
 DEFAULT_STATE = Path("/var/lib/skiff")
@@ -275,7 +275,7 @@ def validate(settings: ClusterSettings) -> ClusterSettings:
         if not one.prefixlen <= mask <= longest:
             raise SettingsError(f"--pod-cidr: {one} cannot be cut into a /{mask} for each node")
     try:
-        Pool(settings.load_balancer_pool)
+        LoadBalancerIPPool(settings.load_balancer_pool)
     except ValueError as error:
         raise SettingsError(f"--load-balancer-pool: {error}") from error
     if "kubelet.volumes-dir" in settings.extra_config:  # backups would not find the volumes

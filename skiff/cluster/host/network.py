@@ -8,7 +8,7 @@ import socket
 import subprocess
 
 from kube_proxy.entry import PROTOCOL
-from kube_proxy.held_addresses import HeldAddresses
+from kube_proxy.load_balancer_ips import LoadBalancerIPs
 from kubelet.entry import BRIDGE, COMMENT, NETWORK
 from skiff.cluster.config.settings import Layout, Ports
 from skiff.cluster.host import fallback_address, preflight, record
@@ -41,7 +41,7 @@ def release(layout: Layout) -> None:
                 for change in (("-D", *rule), ("-F", pod_chain), ("-X", pod_chain)):
                     _run(program, "-w", "-t", "nat", *change)
     for v6 in (False, True):
-        HeldAddresses(v6).reconcile(())
+        LoadBalancerIPs(v6).reconcile(())
     fallback_address.settle()
 
 

@@ -6,8 +6,8 @@ from pathlib import Path
 from urllib.parse import quote, unquote
 
 from component_base import mount_table
-from component_base.shared_trees import remove_tree
-from kubeclient.agreements.node_folders import VOLUME_NAME
+from component_base.safe_paths import remove_tree
+from kubeclient.contracts.local_path_volumes import VOLUME_NAME
 from skiff.cluster.config import node_state
 from skiff.cluster.config.settings import Layout, SettingsError
 from skiff.cluster.host import directories, record, storage

@@ -14,8 +14,8 @@ from component_base.clock import Clock
 from component_base.hosts import authority
 from component_base.rpc import ClientTls, Code, RpcError
 from kubeclient.etcd3 import EtcdClient
+from kubeclient.failover import read_server_urls
 from kubeclient.kubeconfig import APISERVERS
-from kubeclient.servers import listed
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError, load
 
 PAUSE_SECONDS = 0.2
@@ -39,7 +39,7 @@ def known_urls(settings: ClusterSettings, layout: Layout) -> tuple[str, ...]:
     """Our own member's, then those of control-plane nodes that joined before and after us: each has an apiserver and a
     member.
     """
-    hosts = [urlsplit(url).hostname for url in listed(layout.kubeconfigs / APISERVERS)]
+    hosts = [urlsplit(url).hostname for url in read_server_urls(layout.kubeconfigs / APISERVERS)]
     later = [f"https://{authority(host, settings.ports.etcd_client)}" for host in hosts if host]
     return tuple(dict.fromkeys([client_url(settings), *settings.store_members, *later]))
 

@@ -27,8 +27,8 @@ from apimachinery.errors import StatusError
 from component_base.clock import Clock
 from component_base.hosts import authority
 from component_base.pki import spki_hash, write_private
-from kubeclient.agreements.bootstrap_tokens import TOKEN
-from kubeclient.agreements.cluster_info import CONTENT, SIGNATURE_PREFIX, signature
+from kubeclient.contracts.bootstrap_tokens import TOKEN
+from kubeclient.contracts.cluster_info import CONTENT, SIGNATURE_PREFIX, signature
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.rest import RestClient
 from skiff.cluster.addons.manifests import CLUSTER_INFO, CLUSTER_SETTINGS

@@ -7,7 +7,7 @@ import signal
 from pathlib import Path
 
 from component_base.clock import Clock
-from component_base.processes import birth, children, end_foreign, server_of, wait_for_foreign
+from component_base.processes import children, server_of, start_ticks, terminate_pid, wait_for_pid
 from kubelet import entry as kubelet
 from skiff.cluster.config import plan
 from skiff.cluster.config.settings import ClusterSettings, Layout
@@ -47,11 +47,11 @@ async def _ensure_running(runtime: plan.Process, layout: Layout, clock: Clock) -
         try:
             status.note(layout.status, current)
         except OSError:
-            await end_foreign(pid, EXIT_TIMEOUT_SECONDS)
+            await terminate_pid(pid, EXIT_TIMEOUT_SECONDS)
             raise
     deadline = clock.monotonic() + START_TIMEOUT_SECONDS
     while not server_of(str(runtime.probe.socket)):
-        if not (birth(pid) or launch.supervisor_pid(layout)) or clock.monotonic() >= deadline:
+        if not (start_ticks(pid) or launch.supervisor_pid(layout)) or clock.monotonic() >= deadline:
             return False
         await clock.sleep(0.1)
     return True
@@ -70,7 +70,7 @@ async def kill_remaining(layout: Layout) -> None:
         with contextlib.suppress(ProcessLookupError):
             os.kill(pid, signal.SIGKILL)
     if pids:
-        await asyncio.wait([wait_for_foreign(pid) for pid in pids], timeout=EXIT_TIMEOUT_SECONDS)
+        await asyncio.wait([wait_for_pid(pid) for pid in pids], timeout=EXIT_TIMEOUT_SECONDS)
 
 
 def _descendants(pid: int) -> list[int]:

@@ -18,7 +18,7 @@ from apimachinery.errors import StatusError, tolerate
 from component_base import jwt
 from component_base.clock import Clock
 from component_base.rpc import RpcError
-from kubeclient.agreements.bootstrap_tokens import PREFIX, SECRET_TYPE
+from kubeclient.contracts.bootstrap_tokens import PREFIX, SECRET_TYPE
 from kubeclient.failures import SuppressFailures, failures
 from kubeclient.rest import MERGE, RestClient
 from skiff.cluster.addons.manifests import CLUSTER_SETTINGS

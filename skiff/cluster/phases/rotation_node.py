@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from apimachinery import Obj
 from component_base.clock import Clock
 from component_base.pki import write_private
-from kubeclient.certificate_request import RequestRefused
+from kubeclient.certificate_request import CertificateRequestError
 from kubeclient.failures import SuppressFailures, failures
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import MERGE, RestClient
@@ -60,7 +60,7 @@ async def sync(settings: ClusterSettings, layout: Layout, clock: Clock) -> None:
         return
     try:
         warning = await _apply(rotation, settings, layout, clock)
-    except failures(SettingsError, RequestRefused) as error:
+    except failures(SettingsError, CertificateRequestError) as error:
         with SuppressFailures():
             await _report(rotation, settings, layout, str(error))
         raise SettingsError(f"key rotation, phase {rotation.phase.name.lower()}: {error}") from error

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from component_base.clock import Clock, SystemClock
 from component_base.hosts import has_address
 from component_base.pki import write_private
-from component_base.processes import end_foreign
+from component_base.processes import terminate_pid
 from skiff.cluster import workflow
 from skiff.cluster.config import node_state, profiles, settings
 from skiff.cluster.config.plan import processes
@@ -122,7 +122,7 @@ async def ensure_supervisor(run: Start) -> None:
     for process in (stale := launch.stale(layout)):
         if status.is_running(process.pid, process.argv):
             say(f"{process.name} starts again, since its file has changed")
-            await end_foreign(process.pid, START_SECONDS)
+            await terminate_pid(process.pid, START_SECONDS)
     # Without `wait`, it may be this supervisor that repeats `skiff up`.
     if changed or (stale and run.wait) or launch.is_installation_gone(layout):
         status.note(layout.held_back, {})

@@ -7,9 +7,9 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from component_base.clock import Clock, SystemClock
-from component_base.processes import end_foreign
+from component_base.processes import terminate_pid
 from component_base.rpc import RpcError
-from cri_shim.entry import end_docker_containers
+from cri_shim.entry import stop_docker_containers
 from kube_proxy.entry import http_proxy_pid
 from kubeclient.kubeconfig import KubeConfigError
 from skiff.cluster import workflow
@@ -122,20 +122,20 @@ async def _stop_components(run: Teardown) -> None:
 
 async def _terminate(processes: list[status.ProcessStatus]) -> None:
     running = [process.pid for process in processes if status.is_running(process.pid, process.argv)]
-    await asyncio.gather(*(end_foreign(pid, EXIT_TIMEOUT_SECONDS) for pid in running))
+    await asyncio.gather(*(terminate_pid(pid, EXIT_TIMEOUT_SECONDS) for pid in running))
 
 
 def end_http_proxy(layout: Layout) -> None:
     """Stops HAProxy, which kube-proxy leaves running so that its own restarts interrupt no connections."""
     if pid := http_proxy_pid(layout.http_proxy):
-        asyncio.run(end_foreign(pid, EXIT_TIMEOUT_SECONDS))
+        asyncio.run(terminate_pid(pid, EXIT_TIMEOUT_SECONDS))
 
 
 async def _clean_up_containers(run: Teardown) -> None:
     if (node := run.node) and node.container_runtime == "docker":
         deleting = node_state.load(run.layout).stage == "deleting"
         try:
-            await end_docker_containers(node.docker_socket, str(run.layout.shim), 0, remove=deleting)
+            await stop_docker_containers(node.docker_socket, str(run.layout.shim), 0, remove=deleting)
         except RpcError as error:
             run.say(f"warning: the pods' containers remain in Docker: {error.message}")
     await containers.kill_remaining(run.layout)

@@ -8,8 +8,8 @@ from typing import Any
 from apimachinery import timestamps
 from component_base.durations import parse_duration
 from component_base.rng import Rng
-from kubeclient.agreements import bootstrap_tokens
-from kubeclient.agreements.bootstrap_tokens import NAMESPACE, PREFIX, SECRET_TYPE, TOKEN, USAGE, BootstrapToken
+from kubeclient.contracts import bootstrap_tokens
+from kubeclient.contracts.bootstrap_tokens import NAMESPACE, PREFIX, SECRET_TYPE, TOKEN, USAGE, BootstrapToken
 
 SECRETS = f"/api/v1/namespaces/{NAMESPACE}/secrets"
 USAGES = ("authentication", "signing")

@@ -29,7 +29,7 @@ from component_base.pki import (
     write_file,
     write_private,
 )
-from kubeclient.agreements.revocations import ADMIN, SUPER_ADMIN, is_generation
+from kubeclient.contracts.revocations import ADMIN, SUPER_ADMIN, is_generation
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError, document
 from skiff.cluster.addons.manifests import KUBELET_CLIENT, NODE_AGENT_PREFIX, NODE_AGENTS
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError

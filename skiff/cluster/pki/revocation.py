@@ -15,10 +15,10 @@ import msgspec
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
 from component_base.pki import write_private
-from kubeclient.agreements.revocations import CERTIFICATE_PREFIX, NAME, Revocation, RevocationList
+from kubeclient.contracts.revocations import CERTIFICATE_PREFIX, NAME, Revocation, RevocationList
+from kubeclient.failover import read_server_urls
 from kubeclient.kubeconfig import APISERVERS, KubeConfig
 from kubeclient.rest import RestClient
-from kubeclient.servers import listed
 from serving.client_certificates import CREDENTIAL_ID
 from skiff.cluster.addons.manifests import NODE_AGENT_PREFIX
 from skiff.cluster.config.settings import Layout, SettingsError
@@ -113,7 +113,7 @@ async def _verify(
                 await clock.sleep(0.1)
         return True
 
-    servers = sorted({config.server, *listed(layout.kubeconfigs / APISERVERS)})
+    servers = sorted({config.server, *read_server_urls(layout.kubeconfigs / APISERVERS)})
     for server, accepts in zip(servers, await asyncio.gather(*map(still_accepts, servers)), strict=True):
         if accepts:
             raise SettingsError(

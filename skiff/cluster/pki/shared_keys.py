@@ -17,7 +17,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from apimachinery import Obj
-from kubeclient.agreements.bootstrap_tokens import PREFIX as TOKEN_PREFIX
+from kubeclient.contracts.bootstrap_tokens import PREFIX as TOKEN_PREFIX
 from skiff.cluster.addons.manifests import LABELS
 from skiff.cluster.config.settings import EXTERNAL_ETCD_FILES, Layout, SettingsError
 from skiff.cluster.pki import (

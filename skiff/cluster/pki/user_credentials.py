@@ -15,7 +15,7 @@ from apimachinery.names import dns1123_label
 from component_base.clock import Clock
 from component_base.pki import KeyPair, spki_hash
 from kubeclient import certificate_files
-from kubeclient.agreements.revocations import ADMIN, SUPER_ADMIN, RevocationList
+from kubeclient.contracts.revocations import ADMIN, SUPER_ADMIN, RevocationList
 from kubeclient.rest import RestClient
 from skiff.cluster.addons.manifests import KUBELET_CLIENT, MANAGED_BY
 from skiff.cluster.config.settings import Layout, SettingsError

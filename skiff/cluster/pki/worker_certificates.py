@@ -14,7 +14,13 @@ from apimachinery.errors import StatusError
 from component_base.clock import Clock
 from component_base.pki import KeyPair, write_file, write_private
 from kubeclient import certificate_files
-from kubeclient.certificate_request import CertificateSubject, RequestRefused, client_wish, obtain, serving_wish
+from kubeclient.certificate_request import (
+    CertificateRequestError,
+    CertificateSubject,
+    client_subject,
+    request_certificate,
+    serving_subject,
+)
 from kubeclient.failures import failures
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.rest import RestClient
@@ -69,8 +75,10 @@ async def obtain_agents(client: RestClient, node_name: str, server: str, ca: byt
     """Returns new kubeconfigs for this node's proxy and DNS server, by file name. Raises SettingsError."""
     user = NODE_AGENT_PREFIX + node_name
     try:
-        pair = await obtain(client, clock, CertificateSubject(CLIENT_SIGNER, user, NODE_AGENTS), APPROVAL_SECONDS)
-    except (StatusError, RequestRefused, httpx.TransportError) as error:
+        pair = await request_certificate(
+            client, clock, CertificateSubject(CLIENT_SIGNER, user, NODE_AGENTS), APPROVAL_SECONDS
+        )
+    except (StatusError, CertificateRequestError, httpx.TransportError) as error:
         raise SettingsError(f"no certificate for {user}: {error}") from error
     return dict.fromkeys(certificates.AGENT_FILES, certificates.kubeconfig(server, ca, pair))
 
@@ -115,7 +123,8 @@ async def rotation_files(
 ) -> dict[Path, bytes]:
     """Returns the files that a worker writes in the current phase of a CA rotation.
 
-    In the phase REISSUE it requests new certificates. Raises SettingsError, RequestRefused, or what `client` raises.
+    In the phase REISSUE it requests new certificates. Raises SettingsError, CertificateRequestError, or what `client`
+    raises.
     """
     name, kubelet = settings.node_name, layout.kubelet / "pki"
     files = {
@@ -125,14 +134,14 @@ async def rotation_files(
     ca_bundle = files[kubelet / "ca.crt"] = files[layout.pki / "ca.crt"]
 
     async def reissue(subject: CertificateSubject, ca_file: str) -> KeyPair:
-        pair = await obtain(client, clock, subject, APPROVAL_SECONDS)
+        pair = await request_certificate(client, clock, subject, APPROVAL_SECONDS)
         if not certificates.is_issued_by(pair.certificate, rotation.public[ca_file]):
             raise SettingsError(f"the signer {subject.signer} does not use the new CA")
         return pair
 
     if rotation.phase is Phase.REISSUE:
-        own = await reissue(client_wish(name), "ca.crt")
-        serving = await reissue(serving_wish(name, settings.node_ips), KUBELET_CA_FILE)
+        own = await reissue(client_subject(name), "ca.crt")
+        serving = await reissue(serving_subject(name, settings.node_ips), KUBELET_CA_FILE)
         agent = await reissue(CertificateSubject(CLIENT_SIGNER, NODE_AGENT_PREFIX + name, NODE_AGENTS), "ca.crt")
         files[kubelet / certificate_files.CLIENT] = own.certificate + own.key
         files[kubelet / certificate_files.SERVER] = serving.certificate + serving.key

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from contextlib import closing
 from pathlib import Path
 
-from apiserver.entry import Keeping, RotatedFile
+from apiserver.entry import RotatedFile, RotationPolicy
 from component_base.clock import Clock
 from component_base.flags import parse_boolean
 from component_base.linux import connected
@@ -78,9 +78,9 @@ class AuditLog:
 
     def __init__(self, path: Path, flags: Mapping[str, str], clock: Clock) -> None:
         """`flags` are the apiserver's. Raises OSError if they are invalid or the log cannot be written."""
-        default = Keeping()
+        default = RotationPolicy()
         try:
-            self._keeping = Keeping(
+            self._keeping = RotationPolicy(
                 max_size=int(flags.get("audit-log-maxsize", str(default.max_size)), 0),
                 max_age=int(flags.get("audit-log-maxage", str(default.max_age)), 0),
                 max_backups=int(flags.get("audit-log-maxbackup", str(default.max_backups)), 0),

@@ -24,8 +24,8 @@ from urllib.parse import urlsplit
 
 from component_base.clock import Clock
 from component_base.pki import write_file
+from kubeclient.failover import read_server_urls
 from kubeclient.kubeconfig import APISERVERS
-from kubeclient.servers import listed
 from skiff.cluster.config.settings import ClusterSettings, Layout
 from skiff.cluster.host.probe import accepts
 
@@ -151,7 +151,7 @@ class ControlPlaneDiscovery:
         """A control-plane node is lost if its own apiserver does not run although there are others, a worker if none
         responds.
         """
-        known = [url for url in {self._wanted.server, *listed(self._file)} if url]
+        known = [url for url in {self._wanted.server, *read_server_urls(self._file)} if url]
         if self._is_control_plane:
             return len(known) > 1 and not await accepts("127.0.0.1", self._wanted.ports.apiserver)
         for url in known:
@@ -170,9 +170,9 @@ class ControlPlaneDiscovery:
     async def _note_what_is_heard(self) -> None:
         while True:
             url = await self._heard.get()
-            if url not in listed(self._file) and await self._is_ours(url):
+            if url not in read_server_urls(self._file) and await self._is_ours(url):
                 log.info("a control-plane node is at %s now", url)
-                known = [url, *listed(self._file)][:MAX_NOTED]
+                known = [url, *read_server_urls(self._file)][:MAX_NOTED]
                 try:
                     write_file(self._file, "".join(f"{one}\n" for one in known).encode(), 0o644)
                 except OSError as error:  # The disk may be full: the next answer is another chance.

@@ -8,7 +8,7 @@ from contextlib import suppress
 import msgspec
 
 from component_base.clock import Clock
-from kubeclient.agreements import revocations
+from kubeclient.contracts import revocations
 from kubeclient.failures import failures
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.rest import RestClient

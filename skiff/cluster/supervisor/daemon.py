@@ -23,8 +23,8 @@ import msgspec
 from component_base import logs, privileges
 from component_base.clock import Clock, SystemClock
 from component_base.flags import FlagSet
-from component_base.processes import describe_exit, end_foreign, wait_for_foreign
-from component_base.tasks import keep_up, spawn
+from component_base.processes import describe_exit, terminate_pid, wait_for_pid
+from component_base.tasks import restart_on_failure, spawn
 from skiff.cluster.config import plan, settings
 from skiff.cluster.config.plan import Process
 from skiff.cluster.config.settings import DEFAULT_STATE, Layout
@@ -88,13 +88,13 @@ class Supervisor:
         """Runs until `stop`; then ends all processes and waits for them."""
         self._publish()
         for name in self._adoptable.keys() - self._by_name.keys():  # an earlier version had one more component
-            await end_foreign(self._adoptable[name].pid, EXIT_TIMEOUT_SECONDS, reap=True)
+            await terminate_pid(self._adoptable[name].pid, EXIT_TIMEOUT_SECONDS, reap=True)
         for process in self._processes:
             if (running := self._adoptable.get(process.name)) and running.uid:
                 self._sandboxes.adopt(replace(process, argv=tuple(running.argv)), running.uid)
         log_files = [self._layout.log_of(name) for name in (*self._by_name, "supervisor")]
         background = [
-            spawn(keep_up(self._sandboxes.run, "sandbox updates", self._clock), "sandbox updates"),
+            spawn(restart_on_failure(self._sandboxes.run, "sandbox updates", self._clock), "sandbox updates"),
             spawn(log_rotation.run(log_files, self._clock), "log rotation"),
         ]
         try:
@@ -189,9 +189,9 @@ class Supervisor:
             for field in earlier.__struct_fields__:
                 setattr(self._by_name[process.name], field, getattr(earlier, field))
             self._publish()
-            return earlier.pid, wait_for_foreign(earlier.pid, reap=True)
+            return earlier.pid, wait_for_pid(earlier.pid, reap=True)
         if earlier is not None and status.is_running(earlier.pid, earlier.argv):
-            await end_foreign(earlier.pid, process.stop_seconds, reap=True)
+            await terminate_pid(earlier.pid, process.stop_seconds, reap=True)
         if self._guard is not None:
             await asyncio.to_thread(self._guard, process.name)
         path = self._layout.log_of(process.name)
@@ -230,7 +230,7 @@ class Supervisor:
             child = self._children.get(process.name)
             is_running = (child is not None and child.returncode is None) or status.is_running(state.pid, state.argv)
             try:
-                if is_running and not await end_foreign(state.pid, process.stop_seconds):
+                if is_running and not await terminate_pid(state.pid, process.stop_seconds):
                     log.warning("%s did not end within %g s, and was killed", process.name, process.stop_seconds)
                 state.pid = 0
                 self._set(state, "stopped")

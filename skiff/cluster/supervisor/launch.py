@@ -15,7 +15,7 @@ from typing import NoReturn
 
 from component_base.clock import Clock
 from component_base.logs import one_line
-from component_base.processes import children, end_foreign
+from component_base.processes import children, terminate_pid
 from skiff.cluster.config.plan import Process
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.host import preflight, systemd
@@ -187,7 +187,7 @@ async def begin_shutdown(layout: Layout, clock: Clock) -> None:
         deadline = clock.monotonic() + ACKNOWLEDGE_SECONDS  # with a full disk, it cannot write its status
         while _is_supervisor(pid, layout) and not is_shutting_down(layout) and clock.monotonic() < deadline:
             await clock.sleep(POLL_SECONDS)
-        await asyncio.gather(*(end_foreign(child, ACKNOWLEDGE_SECONDS) for child in {*commands, *_commands_of(pid)}))
+        await asyncio.gather(*(terminate_pid(child, ACKNOWLEDGE_SECONDS) for child in {*commands, *_commands_of(pid)}))
 
 
 def is_shutting_down(layout: Layout) -> bool:
@@ -198,7 +198,7 @@ def is_shutting_down(layout: Layout) -> bool:
 async def stop_supervisor(layout: Layout) -> None:
     """Has the supervisor stop all components, and waits until it has exited."""
     for pid in _find_supervisors(layout):
-        await end_foreign(pid, EXIT_TIMEOUT_SECONDS)
+        await terminate_pid(pid, EXIT_TIMEOUT_SECONDS)
 
 
 def _find_supervisors(layout: Layout) -> list[int]:

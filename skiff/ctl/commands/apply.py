@@ -18,18 +18,28 @@ import click
 from apimachinery import Obj
 from apimachinery.errors import StatusError, tolerate
 from apimachinery.patch import merge_patch
-from kubeclient.catalog import Catalog, UnknownResource
 from kubeclient.discovery import Resource
 from kubeclient.rest import APPLY, MERGE, STRATEGIC
-from skiff.ctl import three_way
-from skiff.ctl.commands.delete import make_room
-from skiff.ctl.failures import Failure, Said
+from kubeclient.rest_mapper import RESTMapper, UnknownResourceError
+from skiff.ctl import three_way_merge
+from skiff.ctl.commands.delete import delete_for_recreate
+from skiff.ctl.failures import AlreadyReportedError, CommandError
 from skiff.ctl.options import command, group
 from skiff.ctl.printing.documents import list_of, to_yaml, without_managed_fields
 from skiff.ctl.printing.formats import printer, report
 from skiff.ctl.session import Session
-from skiff.ctl.targets import ObjectTarget, at, chosen, deletion, for_creation, lasting, listed, manifests, patched
-from skiff.ctl.three_way import LAST_APPLIED
+from skiff.ctl.targets import (
+    ObjectTarget,
+    at,
+    delete_options,
+    for_creation,
+    lasting,
+    list_objects,
+    manifests,
+    patch_object,
+    select_targets,
+)
+from skiff.ctl.three_way_merge import LAST_APPLIED
 
 CLIENT_SIDE = "skiffctl-client-side-apply"
 #: Servers let only this manager take over fields that were applied without --server-side.
@@ -83,9 +93,9 @@ async def apply_command(session: Session, **given: Any) -> None:
         await _prune(session, given, pruned, done)
 
 
-def _pruned_types(catalog: Catalog, allowed: Sequence[str], namespace: str | None) -> list[Resource]:
+def _pruned_types(catalog: RESTMapper, allowed: Sequence[str], namespace: str | None) -> list[Resource]:
     if any(word.count("/") != 2 for word in allowed):
-        raise Failure("write --prune-allowlist as GROUP/VERSION/KIND, such as core/v1/ConfigMap")
+        raise CommandError("write --prune-allowlist as GROUP/VERSION/KIND, such as core/v1/ConfigMap")
     if allowed:
         return [catalog.of_kind(*word.removeprefix("core/").rpartition("/")[::2]) for word in allowed]
     types = [catalog.of_kind(version, kind) for version, kinds in _PRUNED.items() for kind in kinds.split()]
@@ -99,17 +109,17 @@ async def _prune(session: Session, given: Obj, types: list[Resource], applied: l
     places = {session.flags.namespace, *(one["metadata"].get("namespace") for one in applied)}
     for type_ in sorted(types, key=lambda one: not one.namespaced):
         for place in sorted(filter(None, places)) if type_.namespaced else [""]:
-            for obj in await listed(session, ObjectTarget(type_, place), given["selector"]):
+            for obj in await list_objects(session, ObjectTarget(type_, place), given["selector"]):
                 if obj["metadata"]["uid"] in kept or LAST_APPLIED not in (obj["metadata"].get("annotations") or {}):
                     continue
                 if given["dry_run"] != "client":
                     path = type_.path(place, obj["metadata"]["name"])
-                    await session.client.delete(path, deletion(given), lasting(given["dry_run"]))
+                    await session.client.delete(path, delete_options(given), lasting(given["dry_run"]))
                 report(obj, "pruned", given["output"], given["dry_run"])
 
 
 def _check(given: Obj) -> None:
-    """Raises Failure for flags that do not go together."""
+    """Raises CommandError for flags that do not go together."""
     server_side, prune = given["server_side"], given["prune"]
     chosen_ones = given["all_"] or given["selector"]
     no_dry_run = "--dry-run=client doesn't work with --server-side (did you mean --dry-run=server instead?)"
@@ -124,13 +134,13 @@ def _check(given: Obj) -> None:
         ("--prune does not find what was applied with --server-side", prune and server_side),
     ):
         if is_made:
-            raise Failure(mistake)
+            raise CommandError(mistake)
 
 
 async def _found(session: Session, obj: dict[str, Any]) -> ObjectTarget:
     """Looks several times: an earlier object in the same file may have defined the type."""
     for pause in (0.0, 0.3, 1.0):
-        with contextlib.suppress(UnknownResource):
+        with contextlib.suppress(UnknownResourceError):
             return await at(session, obj)
         await session.clock.sleep(pause)
         await session.catalog(anew=True)
@@ -143,8 +153,8 @@ async def applied(session: Session, target: ObjectTarget, obj: Obj, given: Obj) 
         # Added like kubectl does; otherwise a file applied by kubectl would seem to have lost its namespace.
         obj = {**obj, "metadata": {**obj["metadata"], "namespace": target.namespace}}
     if given["server_side"]:
-        return await _merged_there(session, target, obj, given), "serverside-applied"
-    modified, dry_run = three_way.remembered(obj), given["dry_run"]
+        return await _server_side_apply(session, target, obj, given), "serverside-applied"
+    modified, dry_run = three_way_merge.with_last_applied(obj), given["dry_run"]
     given = given | {"field_manager": given["field_manager"] or CLIENT_SIDE}
 
     async def create(new: Obj) -> Obj:
@@ -154,10 +164,10 @@ async def applied(session: Session, target: ObjectTarget, obj: Obj, given: Obj) 
     current = await session.client.find(target.path)
     if current is None:
         return modified if dry_run == "client" else await create(modified), "created"
-    original = three_way.last_applied(current)
+    original = three_way_merge.last_applied(current)
     if original is None and dry_run != "client":
         session.warn(
-            f"resource {target.type.plural}/{target.name} is missing the {three_way.LAST_APPLIED} annotation which "
+            f"resource {target.type.plural}/{target.name} is missing the {three_way_merge.LAST_APPLIED} annotation which "
             "is required by apply. skiffctl apply should only be used on resources created declaratively by either "
             "create --save-config or apply. The missing annotation will be patched automatically."
         )
@@ -165,11 +175,11 @@ async def applied(session: Session, target: ObjectTarget, obj: Obj, given: Obj) 
     if not patch:
         return current, "unchanged"
     try:
-        return await patched(session, target, current, patch, given, content_type), "configured"
+        return await patch_object(session, target, current, patch, given, content_type), "configured"
     except StatusError as error:
         if error.code not in (409, 422) or not given.get("force"):
             raise
-    await make_room(session, [target], given)
+    await delete_for_recreate(session, [target], given)
     try:
         return await create(modified), "configured"
     except StatusError:
@@ -177,7 +187,7 @@ async def applied(session: Session, target: ObjectTarget, obj: Obj, given: Obj) 
         raise
 
 
-async def _merged_there(session: Session, target: ObjectTarget, obj: Obj, given: Obj) -> Obj:
+async def _server_side_apply(session: Session, target: ObjectTarget, obj: Obj, given: Obj) -> Obj:
     target = target.below(given.get("subresource", ""))
     params = lasting(given["dry_run"], given["field_manager"] or SERVER_SIDE, given["validate"])
     if given["force_conflicts"]:
@@ -189,7 +199,7 @@ async def _merged_there(session: Session, target: ObjectTarget, obj: Obj, given:
             if error.code == 409 and error.causes:
                 error.message += "\nReview these fields, which others manage, or take them over with --force-conflicts."
             raise
-        if given["dry_run"] != "none" or not (managers := _one_manager(after, params["fieldManager"])):
+        if given["dry_run"] != "none" or not (managers := _migrate_managed_fields(after, params["fieldManager"])):
             break
         moved = {"managedFields": managers, "resourceVersion": after["metadata"]["resourceVersion"]}
         with tolerate(409):  # others have written meanwhile
@@ -197,7 +207,7 @@ async def _merged_there(session: Session, target: ObjectTarget, obj: Obj, given:
     return after
 
 
-def _one_manager(obj: Obj, name: str) -> list[Obj]:
+def _migrate_managed_fields(obj: Obj, name: str) -> list[Obj]:
     """The object's managedFields, in which `name` has those of earlier applies without --server-side: what the file no
     longer has would stay theirs. They keep their annotation, for later ones. Empty if there are none.
     """
@@ -215,14 +225,16 @@ def difference(original: Obj, modified: Obj, current: Obj, target: ObjectTarget)
     from apimachinery.schema.nodes import SchemaNode
 
     node = type_of(target.type.group, target.type.version, target.type.kind)
-    return three_way.strategic_patch(original, modified, current, node or SchemaNode()), STRATEGIC if node else MERGE
+    return three_way_merge.strategic_patch(
+        original, modified, current, node or SchemaNode()
+    ), STRATEGIC if node else MERGE
 
 
 @command("view-last-applied", "words files selector all", above=apply_command)
 @click.option("-o", "--output", type=click.Choice(["yaml", "json"]), default="yaml", help="How to print it.")
 async def view_last_applied_command(session: Session, output: str, **given: Any) -> None:
     """Show the last configuration that was applied to objects."""
-    for target in await chosen(session, given):
+    for target in await select_targets(session, given):
         report(_last(target.seen or await session.client.get(target.path)), "", output)
 
 
@@ -237,15 +249,15 @@ async def set_last_applied_command(session: Session, **given: Any) -> None:
                 _last(before)
             if target.namespace:
                 obj["metadata"]["namespace"] = target.namespace
-            notes = {LAST_APPLIED: three_way.remembered(obj)["metadata"]["annotations"][LAST_APPLIED]}
-            after = await patched(session, target, before, {"metadata": {"annotations": notes}}, given)
+            notes = {LAST_APPLIED: three_way_merge.with_last_applied(obj)["metadata"]["annotations"][LAST_APPLIED]}
+            after = await patch_object(session, target, before, {"metadata": {"annotations": notes}}, given)
             report(after, "configured", given["output"], given["dry_run"])
 
 
 def _last(obj: Obj) -> Obj:
-    """Raises Failure if the object was never applied."""
-    if (found := three_way.last_applied(obj)) is None:
-        raise Failure(f"no last-applied-configuration annotation found on resource: {obj['metadata']['name']}")
+    """Raises CommandError if the object was never applied."""
+    if (found := three_way_merge.last_applied(obj)) is None:
+        raise CommandError(f"no last-applied-configuration annotation found on resource: {obj['metadata']['name']}")
     return found
 
 
@@ -257,7 +269,7 @@ async def diff_command(session: Session, **given: Any) -> int:
     try:
         return await _differ(session, {**given, "dry_run": "server", "validate": "Strict"})
     except Exception as error:
-        raise Said(2) from error
+        raise AlreadyReportedError(2) from error
 
 
 async def _differ(session: Session, given: Obj) -> int:

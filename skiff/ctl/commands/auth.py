@@ -7,15 +7,15 @@ import click
 
 from apimachinery import Obj, timestamps
 from apimachinery.errors import tolerate
-from kinds.rbac.reconciling import binds_another_role, merged
-from kubeclient.catalog import Catalog, UnknownResource
-from skiff.ctl.failures import Failure, Said
+from kinds.rbac.reconciliation import binds_another_role, merged
+from kubeclient.rest_mapper import RESTMapper, UnknownResourceError
+from skiff.ctl.command_line import CommandGroup
+from skiff.ctl.failures import AlreadyReportedError, CommandError
 from skiff.ctl.options import command
 from skiff.ctl.printing.columns import show
 from skiff.ctl.printing.formats import printer, report
 from skiff.ctl.session import Session
-from skiff.ctl.targets import ObjectTarget, at, for_creation, lasting, manifests, named, parse
-from skiff.ctl.words import CommandGroup
+from skiff.ctl.targets import ObjectTarget, at, for_creation, lasting, manifests, parse, resolve_targets
 
 auth_command = CommandGroup("auth", help="Ask who you are and what you may do.")
 certificate_command = CommandGroup("certificate", help="Approve or deny requests for certificates.")
@@ -38,17 +38,19 @@ async def can_i(session: Session, words: tuple[str, ...], **given: Any) -> None:
     if len(words) < 2:
         raise click.UsageError("you must specify two arguments: verb resource or verb resource/resourceName")
     place = "" if given["everywhere"] else session.namespace
-    spec = _question(await session.catalog(), words, place, given["subresource"])
+    spec = _access_review_spec(await session.catalog(), words, place, given["subresource"])
     body = {"apiVersion": "authorization.k8s.io/v1", "kind": "SelfSubjectAccessReview", "spec": spec}
     status = (await session.client.create(f"{_AUTHORIZATION}/selfsubjectaccessreviews", body))["status"]
     if not given["quiet"]:
         reason = f" - {status['reason']}" if not status["allowed"] and status.get("reason") else ""
         click.echo("yes" if status["allowed"] else f"no{reason}")
     if not status["allowed"]:
-        raise Said
+        raise AlreadyReportedError
 
 
-def _question(catalog: Catalog, words: tuple[str, ...], namespace: str, subresource: str) -> dict[str, Any]:
+def _access_review_spec(
+    catalog: RESTMapper, words: tuple[str, ...], namespace: str, subresource: str
+) -> dict[str, Any]:
     verb, what = words[0], words[1]
     if what.startswith("/"):
         return {"nonResourceAttributes": {"verb": verb, "path": what}}
@@ -62,7 +64,7 @@ def _question(catalog: Catalog, words: tuple[str, ...], namespace: str, subresou
             if not found.namespaced:  # as the server sees a request: only a namespace is in one, in itself
                 attributes["namespace"] = attributes["name"] if found.kind == "Namespace" else ""
                 click.echo(f"Warning: resource '{found.plural}' is not namespace scoped\n", err=True)
-    except UnknownResource:
+    except UnknownResourceError:
         click.echo(f"Warning: the server doesn't have a resource type '{kind}'\n", err=True)
     return {"resourceAttributes": attributes | ({"subresource": subresource} if subresource else {})}
 
@@ -109,14 +111,14 @@ async def whoami(session: Session, output: str) -> None:
 async def reconcile(session: Session, **given: Any) -> None:
     """Give roles and bindings what files say, and leave them what others have added."""
     if given["dry_run"] == "server":
-        raise Failure("auth reconcile has no --dry-run=server; use --dry-run=client")
+        raise CommandError("auth reconcile has no --dry-run=server; use --dry-run=client")
     for place, obj in manifests(session, given):
         group, _, version = obj["apiVersion"].partition("/")
         if group != "rbac.authorization.k8s.io":
             continue
         with session.failures.at(place):
             if version != "v1":
-                raise Failure(f"only rbac.authorization.k8s.io/v1 is supported: not {version}")
+                raise CommandError(f"only rbac.authorization.k8s.io/v1 is supported: not {version}")
             target = await at(session, obj)
             is_exact = given["remove_extra_subjects" if "roleRef" in obj else "remove_extra_permissions"]
             answer, what = await _reconciled(session, target, obj, is_exact, given["dry_run"] == "none")
@@ -153,7 +155,7 @@ def _declare(verb: str, answer: str) -> None:
     @click.option("--force", is_flag=True, help="Also if it has it already.")
     async def run(session: Session, names: tuple[str, ...], force: bool, **given: Any) -> None:
         if given["filename"] or given["kustomize"]:
-            targets = await named(session, given)
+            targets = await resolve_targets(session, given)
         else:
             targets = parse(names, await session.catalog(), "", "certificatesigningrequests")
         for target in targets:

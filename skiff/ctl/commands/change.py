@@ -9,20 +9,29 @@ from typing import Any
 import click
 
 from apimachinery import Obj
-from apimachinery.alike import same
+from apimachinery.content_cache import same
 from kubeclient.rest import JSON_PATCH, MERGE, STRATEGIC
 from skiff.ctl.commands.apply import difference
 from skiff.ctl.commands.create import send_raw
-from skiff.ctl.commands.delete import make_room
-from skiff.ctl.editing import edited
-from skiff.ctl.failures import Failure
+from skiff.ctl.commands.delete import delete_for_recreate
+from skiff.ctl.editing import edit_object
+from skiff.ctl.failures import CommandError
 from skiff.ctl.manifests import documents
 from skiff.ctl.options import command
 from skiff.ctl.printing.documents import without_managed_fields
 from skiff.ctl.printing.formats import report
 from skiff.ctl.session import Session
-from skiff.ctl.targets import ObjectTarget, at, chosen, current, for_creation, lasting, manifests, patched
-from skiff.ctl.three_way import remembered
+from skiff.ctl.targets import (
+    ObjectTarget,
+    at,
+    fetch_selected,
+    for_creation,
+    lasting,
+    manifests,
+    patch_object,
+    select_targets,
+)
+from skiff.ctl.three_way_merge import with_last_applied
 
 _KINDS = {"strategic": STRATEGIC, "merge": MERGE, "json": JSON_PATCH}
 
@@ -38,20 +47,20 @@ async def patch_command(session: Session, **given: Any) -> None:
     skiffctl patch deploy/hello -p '{"spec":{"replicas":2}}'
     """
     patch = _patch(given)
-    async for target, before in current(session, given):
+    async for target, before in fetch_selected(session, given):
         with session.failures:
-            after = await patched(session, target, before, patch, given, _KINDS[given["kind"]])
+            after = await patch_object(session, target, before, patch, given, _KINDS[given["kind"]])
             what = "patched (no change)" if same(before, after) else "patched"
             report(after, what, given["output"], given["dry_run"])
 
 
 def _patch(given: dict[str, Any]) -> Any:
     if bool(given["patch"]) == bool(given["patch_file"]):
-        raise Failure("must specify exactly one of --patch or --patch-file")
+        raise CommandError("must specify exactly one of --patch or --patch-file")
     text = given["patch"] or Path(given["patch_file"]).read_text()
     found = documents(text, "the patch")
     if not found or not isinstance(found[0], list if given["kind"] == "json" else dict):
-        raise Failure("unable to parse the patch: it must be a list with --type=json, and an object otherwise")
+        raise CommandError("unable to parse the patch: it must be a list with --type=json, and an object otherwise")
     return found[0]
 
 
@@ -61,22 +70,22 @@ def _patch(given: dict[str, Any]) -> Any:
 async def replace_command(session: Session, **given: Any) -> None:
     """Replace objects by those in files."""
     if given["force"] and given["dry_run"] != "none":
-        raise Failure("--dry-run can not be used when --force is set")
+        raise CommandError("--dry-run can not be used when --force is set")
     for name, usual in (("grace_period", -1), ("timeout", "0s")):
         if given[name] != usual and not given["force"]:
-            raise Failure(f"--{name.replace('_', '-')} must have --force specified")
+            raise CommandError(f"--{name.replace('_', '-')} must have --force specified")
     if given["raw"]:
         await send_raw(session, "PUT", given)
         return
     params = lasting(given["dry_run"], given["field_manager"] or "skiffctl-replace", given["validate"])
     found = manifests(session, given)
     if given["force"]:
-        await make_room(session, [await at(session, obj) for _, obj in found], given)
+        await delete_for_recreate(session, [await at(session, obj) for _, obj in found], given)
     for place, obj in found:
         with session.failures.at(place):
             target = (await at(session, obj)).below(given["subresource"])
             if given["save_config"]:
-                obj = remembered(obj)
+                obj = with_last_applied(obj)
             if given["force"]:
                 obj = await session.client.create(target.type.path(target.namespace), for_creation(obj), params)
             elif given["dry_run"] != "client":
@@ -91,7 +100,7 @@ async def replace_command(session: Session, **given: Any) -> None:
 @click.option("--output-patch", is_flag=True, help="Show what is sent.")
 async def edit_command(session: Session, **given: Any) -> None:
     """Edit an object in $EDITOR."""
-    for target in await chosen(session, given):
+    for target in await select_targets(session, given):
         await _edit(session, target.below(given["subresource"]), given | {"dry_run": "none"})
 
 
@@ -100,10 +109,10 @@ async def _edit(session: Session, target: ObjectTarget, given: dict[str, Any]) -
 
     async def change(after: Obj) -> None:
         if given["save_config"]:
-            after = remembered(after)
+            after = with_last_applied(after)
         patch, kind = difference(before, after, before, target)
         if given["output_patch"]:
             click.echo(f"Patch: {json.dumps(patch)}")
-        report(await patched(session, target, before, patch, given, kind), "edited", given["output"])
+        report(await patch_object(session, target, before, patch, given, kind), "edited", given["output"])
 
-    await edited(before, change)
+    await edit_object(before, change)

@@ -12,7 +12,7 @@ from skiff.ctl.options import command, group
 from skiff.ctl.printing.columns import show
 from skiff.ctl.printing.documents import to_json, without_managed_fields
 from skiff.ctl.session import Session
-from skiff.ctl.targets import listed, of_type
+from skiff.ctl.targets import list_objects, of_type
 
 _LABEL = "kubernetes.io/cluster-service=true"
 
@@ -43,11 +43,11 @@ async def dump_command(session: Session, everywhere: bool, namespaces: str) -> N
     """Print everything that helps to debug a cluster."""
     places = [one for one in namespaces.split(",") if one] or ["kube-system", session.namespace]
     if everywhere:
-        places = [one["metadata"]["name"] for one in await listed(session, await of_type(session, "namespaces"))]
-    _print(await listed(session, await of_type(session, "nodes")))
+        places = [one["metadata"]["name"] for one in await list_objects(session, await of_type(session, "namespaces"))]
+    _print(await list_objects(session, await of_type(session, "nodes")))
     for place in dict.fromkeys(places):
         for word in _TYPES:
-            pods = await listed(session, await of_type(session, word, place))
+            pods = await list_objects(session, await of_type(session, word, place))
             _print(pods)
         for pod in pods:
             name = pod["metadata"]["name"]

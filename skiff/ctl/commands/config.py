@@ -10,13 +10,13 @@ from typing import Any
 import click
 
 from skiff.cluster.config import user_kubeconfig
-from skiff.ctl.failures import Failure
+from skiff.ctl.command_line import CommandGroup
+from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
 from skiff.ctl.printing.columns import show
 from skiff.ctl.printing.documents import to_yaml
 from skiff.ctl.printing.formats import printer
 from skiff.ctl.session import Flags, Session, kubeconfig_paths, merged_document
-from skiff.ctl.words import CommandGroup
 
 config_command = CommandGroup("config", help="Show and change the kubeconfig.")
 _EMPTY: dict[str, Any] = {"apiVersion": "v1", "kind": "Config", "clusters": [], "contexts": [], "users": []}
@@ -36,7 +36,7 @@ _ONE_OF = (
 
 
 @contextlib.contextmanager
-def changed(flags: Flags, key: str, name: str = "") -> Iterator[dict[str, Any]]:
+def edit_kubeconfig(flags: Flags, key: str, name: str = "") -> Iterator[dict[str, Any]]:
     """Yields a kubeconfig for editing and saves it afterwards: the file that has `key` (with an entry `name`), or else
     the first file.
     """
@@ -85,7 +85,7 @@ def _minified(document: dict[str, Any]) -> dict[str, Any]:
     name = document["current-context"]
     context = next((one for one in document["contexts"] if one["name"] == name), None)
     if context is None:
-        raise Failure("current-context must exist in order to minify")
+        raise CommandError("current-context must exist in order to minify")
     keep = {"clusters": context["context"].get("cluster"), "users": context["context"].get("user"), "contexts": name}
     return document | {key: [one for one in document[key] if one["name"] == keep[key]] for key in keep}
 
@@ -98,7 +98,7 @@ def get_contexts(session: Session, name: str, output: str, no_headers: bool) -> 
     document = merged_document(session.flags)
     found = {one["name"]: one.get("context") or {} for one in document.get("contexts") or ()}
     if name and name not in found:
-        raise Failure(f"context {name} not found")
+        raise CommandError(f"context {name} not found")
     rows = [] if no_headers or output == "name" else [["CURRENT", "NAME", "CLUSTER", "AUTHINFO", "NAMESPACE"]]
     for one in [name] if name else sorted(found):
         mark = "*" if one == document.get("current-context") else ""
@@ -112,7 +112,7 @@ def current_context(session: Session) -> None:
     """Show which context is current."""
     name = merged_document(session.flags).get("current-context")
     if not name:
-        raise Failure("current-context is not set")
+        raise CommandError("current-context is not set")
     click.echo(name)
 
 
@@ -121,15 +121,15 @@ def current_context(session: Session) -> None:
 def use_context(session: Session, name: str) -> None:
     """Choose the current context."""
     if not any(one["name"] == name for one in merged_document(session.flags).get("contexts") or ()):
-        raise Failure(f'no context exists with the name: "{name}"')
-    with changed(session.flags, "current-context") as document:
+        raise CommandError(f'no context exists with the name: "{name}"')
+    with edit_kubeconfig(session.flags, "current-context") as document:
         document["current-context"] = name
     click.echo(f'Switched to context "{name}".')
 
 
 def _put(flags: Flags, kind: str, name: str, fields: dict[str, Any]) -> str:
     """Makes or changes an entry of the kubeconfig, and says which of both. Empty and false values remove fields."""
-    with changed(flags, f"{kind}s", name) as document:
+    with edit_kubeconfig(flags, f"{kind}s", name) as document:
         entries = document[f"{kind}s"] = document.get(f"{kind}s") or []  # kubectl writes null for none
         entry = next((one for one in entries if one["name"] == name), None)
         new = {key: value for key, value in fields.items() if value}
@@ -151,7 +151,7 @@ def set_context(session: Session, name: str, current: bool) -> None:
     if current:
         name = str(merged_document(flags).get("current-context") or "")
     if not name:
-        raise Failure("you must specify a non-empty context name or --current")
+        raise CommandError("you must specify a non-empty context name or --current")
     fields = {"cluster": flags.cluster, "user": flags.user, "namespace": flags.namespace}
     click.echo(f'Context "{name}" {_put(flags, "context", name, fields)}.')
 
@@ -163,11 +163,11 @@ _FIELDS = {"cluster", "user", "namespace", "server", "tls-server-name", "proxy-u
 
 
 def _place(path: str) -> tuple[str, str, str]:
-    """The list, entry and field of `clusters.my.home.server`; the last two may be empty. Raises Failure."""
+    """The list, entry and field of `clusters.my.home.server`; the last two may be empty. Raises CommandError."""
     kind, _, name = path.partition(".")
     rest, _, field = name.rpartition(".")
     if kind not in ("current-context", "clusters", "contexts", "users"):
-        raise Failure(f"there is no property {path}: write it like contexts.NAME.namespace")
+        raise CommandError(f"there is no property {path}: write it like contexts.NAME.namespace")
     return (kind, rest, field) if field in _FIELDS else (kind, name, "")
 
 
@@ -183,10 +183,10 @@ def set_property(session: Session, path: str, value: str, set_raw_bytes: bool) -
         new = b64encode(value.encode()).decode() if set_raw_bytes else text
         _put(session.flags, kind[:-1], name, {field: new == "true" if field.startswith("insecure") else new})
     elif path == "current-context":
-        with changed(session.flags, path) as document:
+        with edit_kubeconfig(session.flags, path) as document:
             document[path] = value
     else:
-        raise Failure(f"{path} is no single field")
+        raise CommandError(f"{path} is no single field")
     click.echo(f'Property "{path}" set.')
 
 
@@ -199,7 +199,7 @@ def unset_property(session: Session, path: str) -> None:
 
 
 def _unset(flags: Flags, kind: str, name: str, field: str = "") -> None:
-    with changed(flags, kind, name) as document:
+    with edit_kubeconfig(flags, kind, name) as document:
         if not name:
             document.pop(kind, None)
         for entry in [one for one in document.get(kind) or () if one["name"] == name]:
@@ -218,11 +218,11 @@ def rename_context(session: Session, old: str, new: str) -> None:
     names = [one["name"] for one in known["contexts"]]
     if old not in names or new in names:
         why = f"the context {new!r} already exists" if old in names else "it does not exist"
-        raise Failure(f"cannot rename the context {old!r}: {why}")
-    with changed(session.flags, "contexts", old) as document:
+        raise CommandError(f"cannot rename the context {old!r}: {why}")
+    with edit_kubeconfig(session.flags, "contexts", old) as document:
         next(one for one in document["contexts"] if one["name"] == old)["name"] = new
     if known.get("current-context") == old:
-        with changed(session.flags, "current-context") as document:
+        with edit_kubeconfig(session.flags, "current-context") as document:
             document["current-context"] = new
     click.echo(f'Context "{old}" renamed to "{new}".')
 
@@ -254,7 +254,7 @@ def _declare(kind: str) -> None:
     @click.argument("name")
     def delete(session: Session, name: str) -> None:
         if all(one["name"] != name for one in merged_document(session.flags)[f"{kind}s"]):
-            raise Failure(f"cannot delete {kind} {name}, not in {kubeconfig_paths(session.flags)[0]}")
+            raise CommandError(f"cannot delete {kind} {name}, not in {kubeconfig_paths(session.flags)[0]}")
         _unset(session.flags, f"{kind}s", name)
         click.echo(f"deleted {kind} {name} from {kubeconfig_paths(session.flags)[0]}")
 

@@ -9,11 +9,11 @@ from pathlib import Path, PurePosixPath
 
 import click
 
-from skiff.ctl.failures import Failure
+from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
 from skiff.ctl.pods import container_named
 from skiff.ctl.session import Session
-from skiff.ctl.streams import StreamOptions, talk
+from skiff.ctl.streams import StreamOptions, run_remote_stream
 
 _IN_MEMORY = 8 * 1024 * 1024
 
@@ -31,10 +31,10 @@ async def cp_command(session: Session, source: str, destination: str, container:
     """
     away, here = remote(source), remote(destination)
     if (pod := away or here) is None or (away and here):
-        raise Failure("one of src or dest must be a local file specification, the other POD:PATH")
+        raise CommandError("one of src or dest must be a local file specification, the other POD:PATH")
     namespace, name, path = pod
     if not path:
-        raise Failure("filepath can not be empty")
+        raise CommandError("filepath can not be empty")
     place = f"/api/v1/namespaces/{namespace or session.namespace}/pods/{name}"
     chosen, there = container_named(await session.client.get(place), container), PurePosixPath(path)
     with tempfile.SpooledTemporaryFile(_IN_MEMORY) as packed:
@@ -42,7 +42,7 @@ async def cp_command(session: Session, source: str, destination: str, container:
             words = ["tar", "cf", "-", "-C", str(there.parent), there.name or "."]
         else:
             stream_options = StreamOptions()
-            is_folder, _ = await talk(
+            is_folder, _ = await run_remote_stream(
                 session, f"{place}/exec?{stream_options.query(chosen, ['test', '-d', path])}", stream_options
             )
             if is_folder == 0:
@@ -53,11 +53,11 @@ async def cp_command(session: Session, source: str, destination: str, container:
             words = ["tar", *(["--no-same-owner"] if no_preserve else []), "-xmf", "-", "-C", str(there.parent)]
         output, data = (packed, None) if here is None else (sys.stdout.buffer, packed)
         stream_options = StreamOptions(stdin=data is not None)
-        code, message = await talk(
+        code, message = await run_remote_stream(
             session, f"{place}/exec?{stream_options.query(chosen, words)}", stream_options, output, data
         )
         if code:
-            raise Failure(message)
+            raise CommandError(message)
         if here is None:
             packed.seek(0)
             unpack(packed, there.name or ".", Path(destination))

@@ -14,20 +14,20 @@ import click
 from cryptography.exceptions import UnsupportedAlgorithm
 
 from apimachinery import Obj
-from skiff.ctl.editing import edited
-from skiff.ctl.failures import Failure
-from skiff.ctl.options import MAKING, command, commas, group
+from skiff.ctl.command_line import CommandGroup
+from skiff.ctl.editing import edit_object
+from skiff.ctl.failures import CommandError
+from skiff.ctl.options import CREATE_OPTIONS, command, group, split_commas
 from skiff.ctl.printing.formats import printer, report
 from skiff.ctl.session import Session, seconds
 from skiff.ctl.targets import at, for_creation, lasting, manifests
-from skiff.ctl.three_way import remembered
-from skiff.ctl.words import CommandGroup
+from skiff.ctl.three_way_merge import with_last_applied
 
 _RBAC = "rbac.authorization.k8s.io"
 Body = Callable[[Session, str, Obj], Awaitable[Obj]]
 
 
-@group("create", f"files selector {MAKING}")
+@group("create", f"files selector {CREATE_OPTIONS}")
 @click.option("--edit", is_flag=True, help="Open each in $EDITOR before.")
 @click.option("--raw", default="", hidden=True)
 async def create_command(session: Session, **given: Any) -> None:
@@ -39,15 +39,15 @@ async def create_command(session: Session, **given: Any) -> None:
     """
     if given["raw"]:
         if given["edit"]:
-            raise Failure("--raw and --edit are mutually exclusive")
+            raise CommandError("--raw and --edit are mutually exclusive")
         await send_raw(session, "POST", given)
         return
     if not given["filename"] and not given["kustomize"]:
-        raise Failure("must specify one of -f and -k")
+        raise CommandError("must specify one of -f and -k")
     for place, obj in manifests(session, given):
         with session.failures.at(place):
             if given["edit"]:
-                await edited(obj, partial(made, session, given=given))
+                await edit_object(obj, partial(made, session, given=given))
             else:
                 await made(session, obj, given)
 
@@ -55,7 +55,7 @@ async def create_command(session: Session, **given: Any) -> None:
 async def send_raw(session: Session, method: str, given: dict[str, Any]) -> None:
     """Sends a file as it is to the path of --raw."""
     if len(given["filename"]) != 1:
-        raise Failure("--raw can only use a single local file or stdin")
+        raise CommandError("--raw can only use a single local file or stdin")
     with click.open_file(given["filename"][0], "rb") as file:
         headers = {"Content-Type": "application/json"}
         response = await session.client.request(method, given["raw"], content=file.read(), headers=headers)
@@ -66,7 +66,7 @@ async def made(session: Session, obj: dict[str, Any], given: dict[str, Any], wha
     """Creates an object and reports it with the word `what`; a dry run only reports."""
     dry_run = given.get("dry_run", "none")
     if given.get("save_config"):
-        obj = remembered(obj)
+        obj = with_last_applied(obj)
     if dry_run != "client":
         target = await at(session, obj, is_new=True)
         params = lasting(dry_run, given.get("field_manager") or "skiffctl-create", given.get("validate") or "Strict")
@@ -93,7 +93,7 @@ def creates(
             metadata = {"name": name, **found.pop("metadata", {})}
             await made(session, {"apiVersion": api_version, "kind": kind, "metadata": metadata, **found}, given)
 
-        command(names, f"{more} {MAKING}", above, summary)(run)
+        command(names, f"{more} {CREATE_OPTIONS}", above, summary)(run)
         return body
 
     return declare
@@ -109,13 +109,15 @@ creates("serviceaccount sa", "v1 ServiceAccount", summary="Create a service acco
 
 @creates("deployment deploy", "apps/v1 Deployment")
 @click.argument("words", nargs=-1, metavar="[-- COMMAND…]")
-@click.option("--image", multiple=True, callback=commas, required=True, help="Image; several make several containers.")
+@click.option(
+    "--image", multiple=True, callback=split_commas, required=True, help="Image; several make several containers."
+)
 @click.option("-r", "--replicas", type=int, default=1, help="How many pods.")
 @click.option("--port", type=int, default=0, help="Port the container listens on.")
 async def _deployment(session: Session, name: str, given: Obj) -> Obj:
     """Create a deployment."""
     if len(given["image"]) > 1 and given["words"]:
-        raise Failure("cannot specify multiple --image options and command")
+        raise CommandError("cannot specify multiple --image options and command")
     containers: list[Obj] = [
         {"name": re.sub("[_.]", "-", re.split("[@:]", one.rpartition("/")[2])[0]), "image": one}
         for one in given["image"]
@@ -143,12 +145,12 @@ def job_spec(name: str, given: Obj, restart: str) -> Obj:
 async def _job(session: Session, name: str, given: Obj) -> Obj:
     """Create a job."""
     if bool(given["image"]) == bool(given["source"]):
-        raise Failure("either --image or --from must be specified")
+        raise CommandError("either --image or --from must be specified")
     if given["image"]:
         return {"spec": job_spec(name, given, "Never")}
     kind, _, cron_name = given["source"].partition("/")
     if kind.partition(".")[0] not in ("cronjob", "cronjobs", "cj"):
-        raise Failure(f"from must be an existing cronjob: {given['source']}")
+        raise CommandError(f"from must be an existing cronjob: {given['source']}")
     cron = await session.client.get(f"/apis/batch/v1/namespaces/{session.namespace}/cronjobs/{cron_name}")
     template = cron["spec"]["jobTemplate"]
     metadata = template.get("metadata") or {}
@@ -158,21 +160,21 @@ async def _job(session: Session, name: str, given: Obj) -> Obj:
     return {"metadata": head | {"ownerReferences": [{**owner, "controller": True}]}, "spec": template["spec"]}
 
 
-def collected(literals: Sequence[str], files: Sequence[str], environments: Sequence[str]) -> dict[str, bytes]:
-    """Reads --from-literal, --from-file and --from-env-file into a dict. Raises `Failure` for a duplicate key, a
+def load_data_sources(literals: Sequence[str], files: Sequence[str], environments: Sequence[str]) -> dict[str, bytes]:
+    """Reads --from-literal, --from-file and --from-env-file into a dict. Raises `CommandError` for a duplicate key, a
     missing file or a literal without `=`.
     """
     pairs: list[tuple[str, bytes]] = []
     for word in literals:
         key, equals, value = word.partition("=")
         if not equals or not key:
-            raise Failure(f"invalid literal source {word}, expected key=value")
+            raise CommandError(f"invalid literal source {word}, expected key=value")
         pairs.append((key, value.encode()))
     for word in files:
         key, equals, name = word.partition("=")
         path = Path(name if equals else word)
         if not path.exists():
-            raise Failure(f"error reading {path}: no such file or directory")
+            raise CommandError(f"error reading {path}: no such file or directory")
         if path.is_dir():
             pairs += [(one.name, one.read_bytes()) for one in sorted(path.iterdir()) if one.is_file()]
         else:
@@ -185,7 +187,7 @@ def collected(literals: Sequence[str], files: Sequence[str], environments: Seque
     found: dict[str, bytes] = {}
     for key, content in pairs:
         if key in found:
-            raise Failure(f'cannot add key "{key}", another key by that name already exists')
+            raise CommandError(f'cannot add key "{key}", another key by that name already exists')
         found[key] = content
     return found
 
@@ -194,7 +196,7 @@ def collected(literals: Sequence[str], files: Sequence[str], environments: Seque
 async def _config_map(session: Session, name: str, given: Obj) -> Obj:
     """Create a config map from files and words."""
     obj: Obj = {}
-    for key, content in collected(given["from_literal"], given["from_file"], given["from_env_file"]).items():
+    for key, content in load_data_sources(given["from_literal"], given["from_file"], given["from_env_file"]).items():
         try:
             obj.setdefault("data", {})[key] = content.decode()
         except UnicodeDecodeError:
@@ -215,7 +217,7 @@ def _secret(kind: str, data: dict[str, bytes]) -> Obj:
 @click.option("--type", "kind", default="Opaque", help="Type of the secret.")
 async def _generic(session: Session, name: str, given: Obj) -> Obj:
     """Create a secret from files and words."""
-    return _secret(given["kind"], collected(given["from_literal"], given["from_file"], given["from_env_file"]))
+    return _secret(given["kind"], load_data_sources(given["from_literal"], given["from_file"], given["from_env_file"]))
 
 
 @creates("tls", "v1 Secret", above=secret)
@@ -225,14 +227,14 @@ async def _tls(session: Session, name: str, given: Obj) -> Obj:
     """Create a secret of a certificate and its key."""
     from cryptography.x509 import load_pem_x509_certificate
 
-    from component_base.foreign_keys import load_key
+    from component_base.private_keys import load_key
 
     cert, key, fits = given["cert"], given["key"], False
-    data = collected((), (f"tls.crt={cert}", f"tls.key={key}"), ())
+    data = load_data_sources((), (f"tls.crt={cert}", f"tls.key={key}"), ())
     with suppress(ValueError, TypeError, UnsupportedAlgorithm):
         fits = load_pem_x509_certificate(data["tls.crt"]).public_key() == load_key(data["tls.key"]).public_key()
     if not fits:
-        raise Failure(f"{cert} and {key} are not the PEM files of a certificate and its key, without a password")
+        raise CommandError(f"{cert} and {key} are not the PEM files of a certificate and its key, without a password")
     return _secret("kubernetes.io/tls", data)
 
 
@@ -266,8 +268,12 @@ async def token(session: Session, name: str, audience: tuple[str, ...], duration
 
 
 def _role(kind: str, *more: Callable[[Body], Body]) -> None:
-    @click.option("--verb", multiple=True, callback=commas, help="get, list, watch, create, update, patch, delete, *.")
-    @click.option("--resource", multiple=True, callback=commas, help="Resources, as pods or deployments.apps/scale.")
+    @click.option(
+        "--verb", multiple=True, callback=split_commas, help="get, list, watch, create, update, patch, delete, *."
+    )
+    @click.option(
+        "--resource", multiple=True, callback=split_commas, help="Resources, as pods or deployments.apps/scale."
+    )
     @click.option("--resource-name", multiple=True, help="Only objects of these names.")
     async def body(session: Session, name: str, given: Obj) -> Obj:
         if labels := given.get("aggregation_rule"):
@@ -275,7 +281,7 @@ def _role(kind: str, *more: Callable[[Body], Body]) -> None:
             return {"rules": [], "aggregationRule": {"clusterRoleSelectors": [{"matchLabels": wanted}]}}
         resources, verbs, paths = given["resource"], given["verb"], given.get("non_resource_url")
         if not verbs or not (resources or paths):
-            raise Failure(f"at least one {'resource' if verbs else 'verb'} must be specified")
+            raise CommandError(f"at least one {'resource' if verbs else 'verb'} must be specified")
         catalog = await session.catalog()
         groups: dict[str, list[str]] = {}
         for word in resources:
@@ -298,8 +304,10 @@ def _role(kind: str, *more: Callable[[Body], Body]) -> None:
 _role("Role")
 _role(
     "ClusterRole",
-    click.option("--aggregation-rule", multiple=True, callback=commas, help="LABEL=VALUE of the roles that it joins."),
-    click.option("--non-resource-url", multiple=True, callback=commas, help="Paths, as /metrics or /logs/*."),
+    click.option(
+        "--aggregation-rule", multiple=True, callback=split_commas, help="LABEL=VALUE of the roles that it joins."
+    ),
+    click.option("--non-resource-url", multiple=True, callback=split_commas, help="Paths, as /metrics or /logs/*."),
 )
 
 
@@ -316,7 +324,7 @@ def subjects_of(session: Session, given: dict[str, Any]) -> list[Obj]:
     for one in given.pop("serviceaccounts"):
         namespace, colon, account = one.partition(":")
         if not colon:
-            raise Failure("serviceaccount must be <namespace>:<name>")
+            raise CommandError("serviceaccount must be <namespace>:<name>")
         subjects.append({"kind": "ServiceAccount", "name": account, "namespace": namespace or session.namespace})
     return subjects
 
@@ -329,7 +337,7 @@ def _binding(kind: str, where: str = "") -> None:
     async def _body(session: Session, name: str, given: Obj) -> Obj:
         role, clusterrole = given["role"], given["clusterrole"]
         if bool(clusterrole) == bool(role):
-            raise Failure("exactly one of clusterrole or role must be specified")
+            raise CommandError("exactly one of clusterrole or role must be specified")
         reference = {"apiGroup": _RBAC, "kind": "Role" if role else "ClusterRole", "name": role or clusterrole}
         return {"roleRef": reference, "subjects": subjects_of(session, given)}
 

@@ -8,11 +8,11 @@ import click
 
 from apimachinery import Obj
 from component_base.flags import parse_mapping
+from skiff.ctl.command_line import CommandGroup
 from skiff.ctl.commands.create import create_command, creates, job_spec
-from skiff.ctl.failures import Failure
-from skiff.ctl.options import commas
+from skiff.ctl.failures import CommandError
+from skiff.ctl.options import split_commas
 from skiff.ctl.session import Session
-from skiff.ctl.words import CommandGroup
 
 
 def _number(text: str) -> int | str:
@@ -25,7 +25,7 @@ def _given(**fields: object) -> Obj:
 
 def _pair(text: str, separator: str, form: str) -> list[str]:
     if separator not in text:
-        raise Failure(f"{text} is not of the form {form}")
+        raise CommandError(f"{text} is not of the form {form}")
     return text.split(separator, 1)
 
 
@@ -57,7 +57,7 @@ def _service(kind: str, *options: click.Option) -> None:
         return {"metadata": {"labels": {"app": name}}, "spec": spec}
 
     tcp = click.Option(
-        ["--tcp"], multiple=True, callback=commas, help="PORT or PORT:TARGET; several make several ports."
+        ["--tcp"], multiple=True, callback=split_commas, help="PORT or PORT:TARGET; several make several ports."
     )
     vars(body)["__click_params__"] = [*options, tcp]
     creates(kind.lower(), "v1 Service", above=service, summary=f"Create a service of type {kind}.")(body)
@@ -86,7 +86,9 @@ async def _ingress(session: Session, name: str, given: Obj) -> Obj:
     secrets: dict[str, list[str]] = {}
     for text in given["rule"]:
         if (found := _RULE.fullmatch(text)) is None:
-            raise Failure(f"rule {text} is invalid and should be in format host/path=svcname:svcport[,tls[=secret]]")
+            raise CommandError(
+                f"rule {text} is invalid and should be in format host/path=svcname:svcport[,tls[=secret]]"
+            )
         host, path, service, port, secret = found.groups("")
         kind = "Prefix" if path.endswith("*") else "Exact"
         one = {"path": path.removesuffix("*"), "pathType": kind, "backend": backend(service, port)}

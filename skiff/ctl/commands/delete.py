@@ -7,14 +7,14 @@ from typing import Any
 import click
 
 from apimachinery.errors import StatusError, tolerate
-from skiff.ctl.failures import Failure
+from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
-from skiff.ctl.printing.formats import RAN
+from skiff.ctl.printing.formats import DRY_RUN_SUFFIXES
 from skiff.ctl.session import Session, seconds
-from skiff.ctl.targets import ObjectTarget, chosen, deletion, gone, lasting
+from skiff.ctl.targets import ObjectTarget, delete_options, lasting, select_targets, wait_for_deletion
 
 #: Seconds for what --force deletes to go, unless --timeout says another time.
-_PATIENCE = 300
+_FORCE_TIMEOUT_SECONDS = 300
 
 
 @command(
@@ -36,19 +36,19 @@ async def delete_command(session: Session, **given: Any) -> None:
     """
     if given["raw"]:
         if given["dry_run"] != "none":
-            raise Failure("--raw does not go with --dry-run: add ?dryRun=All to the path")
+            raise CommandError("--raw does not go with --dry-run: add ?dryRun=All to the path")
         await session.client.delete(given["raw"])
         return
     ignores_missing, dry_run = given["ignore_not_found"], given["dry_run"]
     grace = given["grace_period"]
     if ((given["now"] or given["force"]) and grace > 0) or (given["now"] and given["force"]):
-        raise Failure("--now, --force and a --grace-period above 0 do not go together")
+        raise CommandError("--now, --force and a --grace-period above 0 do not go together")
     if given["force"]:
         grace = 0
     elif given["now"] or grace == 0:  # only --force leaves a pod behind that may still run
         grace = 1
     are_listed = given["all_"] or given["selector"] or given["field_selector"]
-    targets = await chosen(session, given, may_be_none=True)
+    targets = await select_targets(session, given, may_be_none=True)
     if not targets and not ignores_missing and not session.failures.met:
         click.echo("No resources found")
     if given["interactive"] and targets:
@@ -63,7 +63,7 @@ async def delete_command(session: Session, **given: Any) -> None:
             "Immediate deletion does not wait for confirmation that the running resource has been terminated. "
             "The resource may continue to run on the cluster indefinitely."
         )
-    body = deletion({**given, "grace_period": grace})
+    body = delete_options({**given, "grace_period": grace})
     deleted = []
     for target in targets:
         try:
@@ -78,25 +78,27 @@ async def delete_command(session: Session, **given: Any) -> None:
             continue
         # By its uid, a new object of the same name is told from this one.
         deleted.append((target, (response.get("details") or response.get("metadata") or {}).get("uid") or ""))
-        tell(target, given["output"], "force deleted" if given["force"] else "deleted", RAN[dry_run])
+        print_deleted(
+            target, given["output"], "force deleted" if given["force"] else "deleted", DRY_RUN_SUFFIXES[dry_run]
+        )
     if given["wait"] and dry_run == "none":
         async with asyncio.timeout(seconds(given["timeout"]) or None):
             for target, uid in deleted:
-                await gone(session, target, uid)
+                await wait_for_deletion(session, target, uid)
 
 
-async def make_room(session: Session, targets: list[ObjectTarget], given: Mapping[str, Any]) -> None:
+async def delete_for_recreate(session: Session, targets: list[ObjectTarget], given: Mapping[str, Any]) -> None:
     """For --force: deletes objects that will be made anew, and waits until they are gone."""
-    options = deletion({**given, "grace_period": given["grace_period"] or 1})
+    options = delete_options({**given, "grace_period": given["grace_period"] or 1})
     for target in targets:
         with tolerate(404):
             await session.client.delete(target.path, options)
-            tell(target, given["output"])
-    async with asyncio.timeout(seconds(given["timeout"]) or _PATIENCE):
+            print_deleted(target, given["output"])
+    async with asyncio.timeout(seconds(given["timeout"]) or _FORCE_TIMEOUT_SECONDS):
         for target in targets:
-            await gone(session, target)
+            await wait_for_deletion(session, target)
 
 
-def tell(target: ObjectTarget, output: str, what: str = "deleted", how: str = "") -> None:
+def print_deleted(target: ObjectTarget, output: str, what: str = "deleted", how: str = "") -> None:
     where = f" from {target.namespace} namespace" if target.namespace else ""
     click.echo(str(target) if output == "name" else f'{target.type.prefix} "{target.name}" {what}{where}{how}')

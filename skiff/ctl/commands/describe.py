@@ -10,14 +10,14 @@ import click
 from apimachinery import Obj
 from apimachinery.errors import StatusError
 from skiff.ctl.describe import basics, node, pod, workloads
-from skiff.ctl.describe.pieces import Around
+from skiff.ctl.describe.sections import RelatedObjects
 from skiff.ctl.options import command
 from skiff.ctl.pods import selector_of
 from skiff.ctl.printing.columns import aligned
 from skiff.ctl.session import Session
-from skiff.ctl.targets import ObjectTarget, events_of, known, listed, named
+from skiff.ctl.targets import ObjectTarget, events_of, list_if_allowed, list_objects, resolve_targets
 
-Describer = Callable[[dict[str, Any], Around], list[str]]
+Describer = Callable[[dict[str, Any], RelatedObjects], list[str]]
 
 _GROUPS = ("", "apps", "batch")
 _WORKLOADS = ("Deployment", "ReplicaSet", "DaemonSet", "StatefulSet", "ReplicationController", "Job")
@@ -46,7 +46,7 @@ async def describe_command(session: Session, **given: Any) -> None:
     skiffctl describe pod/x
     skiffctl describe nodes
     """
-    targets = await named(session, given)
+    targets = await resolve_targets(session, given)
     shown = False
     for target in targets:
         found: list[dict[str, Any]] = []
@@ -65,21 +65,21 @@ async def describe_command(session: Session, **given: Any) -> None:
 async def _objects(session: Session, target: ObjectTarget, selector: str) -> list[dict[str, Any]]:
     """The object by name; if it does not exist, all objects whose names begin with it."""
     try:
-        return await listed(session, target, selector)
+        return await list_objects(session, target, selector)
     except StatusError as error:
         if error.code != 404 or not target.name:
             raise
-        every = await listed(session, ObjectTarget(target.type, target.namespace))
+        every = await list_objects(session, ObjectTarget(target.type, target.namespace))
         near = [obj for obj in every if obj["metadata"]["name"].startswith(target.name)]
         if not near:
             raise
         return near
 
 
-async def _around(session: Session, obj: Obj, with_events: bool) -> Around:
+async def _around(session: Session, obj: Obj, with_events: bool) -> RelatedObjects:
     """Reads in parallel, and leaves out what this user may not read."""
     kind, name, place = obj.get("kind"), obj["metadata"]["name"], obj["metadata"].get("namespace", "")
-    read = partial(known, session)
+    read = partial(list_if_allowed, session)
     asked = {"events": events_of(session, obj)} if with_events else {}
     match kind if obj["apiVersion"].rpartition("/")[0] in _GROUPS else "":  # other groups use these names, too
         case "ReplicaSet" | "DaemonSet" | "StatefulSet" | "ReplicationController":
@@ -94,4 +94,4 @@ async def _around(session: Session, obj: Obj, with_events: bool) -> Around:
             running = f"spec.nodeName={name},status.phase!=Succeeded,status.phase!=Failed"
             asked["pods"] = read("pods", fields=running)
             asked["leases"] = read("leases.coordination.k8s.io", "kube-node-lease", name)
-    return Around(session.now(), **dict(zip(asked, await asyncio.gather(*asked.values()), strict=True)))
+    return RelatedObjects(session.now(), **dict(zip(asked, await asyncio.gather(*asked.values()), strict=True)))

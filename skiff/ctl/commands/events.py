@@ -4,14 +4,14 @@ from typing import Any
 
 import click
 
-from skiff.ctl.describe.pieces import event_age, last_seen
-from skiff.ctl.failures import Failure
+from skiff.ctl.describe.sections import event_age, last_seen
+from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
 from skiff.ctl.printing.columns import Columns
 from skiff.ctl.printing.documents import list_of
 from skiff.ctl.printing.formats import printer
 from skiff.ctl.session import Session
-from skiff.ctl.targets import items_of, of_type, resolve, watched
+from skiff.ctl.targets import items_of, of_type, resolve, watch_after_list
 
 
 @command("events", "everywhere output no-headers")
@@ -26,7 +26,7 @@ async def events_command(
     if about:
         one = (await resolve(session, [about]))[0]
         if not one.name:
-            raise Failure("--for must be in resource/name form")
+            raise CommandError("--for must be in resource/name form")
         fields = f"involvedObject.kind={one.type.kind},involvedObject.name={one.name}"
     target = await of_type(session, "events", "" if everywhere else session.namespace)
     wanted = {word.capitalize() for word in types.split(",") if word}
@@ -43,7 +43,7 @@ async def events_command(
     else:
         click.echo("No events found" + ("." if everywhere else f" in {target.namespace} namespace."), err=True)
     if watch:
-        async for kind, event in watched(session, target.path, params, listing):
+        async for kind, event in watch_after_list(session, target.path, params, listing):
             if kind != "DELETED" and (not wanted or event.get("type") in wanted):
                 row = _row(event, session.now(), everywhere)
                 click.echo(shape(event) if shape else columns.lines([row])[0], nl=shape is None)

@@ -24,21 +24,21 @@ from component_base.pki import write_file
 from component_base.rng import system_rng
 from component_base.tasks import spawn
 from kubeclient.discovery import Resource
-from kubeclient.informer import Informers
-from kubeclient.login import UserClient
+from kubeclient.exec_credentials import ExecAuthClient
+from kubeclient.informer import InformerFactory
 from skiff.ctl.commands.history import changes, writer
-from skiff.ctl.commands.learn import SELF, YES, Learner, again, agree_to_cluster, exam_folder, plain
-from skiff.ctl.failures import Failure, transport_line
+from skiff.ctl.commands.learn import SELF, YES, Learner, again, confirm_cluster, exam_directory, plain
+from skiff.ctl.failures import CommandError, transport_line
 from skiff.ctl.options import command, group
 from skiff.ctl.session import Session
+from skiff.learn.environment import KubeconfigCluster, LessonEnvironment
 from skiff.learn.exam import clock, draw, report
-from skiff.learn.lesson import FOLDER, Lesson
-from skiff.learn.stage import Reached, Stage
+from skiff.learn.lesson import LESSONS_DIRECTORY, Lesson
 
 #: What was begun in the last moment may still become ready.
 GRACE_SECONDS = 2
 #: The apiserver notes requests only while somebody asks for them, every ten seconds at least.
-LOOK_SECONDS = 2
+POLL_SECONDS = 2
 SYNC_SECONDS = 15
 #: What the process of the log says when it has begun.
 READY = "ready"
@@ -51,17 +51,17 @@ _LONG = 110
 
 def _present(session: Session) -> dict[str, Any]:
     """`tasks` with their points, `server`, `end`, and `before`: the namespace where the learner worked."""
-    if not (exam_folder() / "exam.json").exists():
-        raise Failure(f"no exam has begun: `{SELF} exam` begins one")
-    found: dict[str, Any] = json.loads((exam_folder() / "exam.json").read_text())
+    if not (exam_directory() / "exam.json").exists():
+        raise CommandError(f"no exam has begun: `{SELF} exam` begins one")
+    found: dict[str, Any] = json.loads((exam_directory() / "exam.json").read_text())
     if session.config.server != found["server"]:
         place = f"the exam is in the cluster {found['server']}: choose its context"
-        raise Failure(f"{place}, or remove {exam_folder()} if this cluster is gone")
+        raise CommandError(f"{place}, or remove {exam_directory()} if this cluster is gone")
     return found
 
 
 def _note(**line: Any) -> None:
-    with contextlib.suppress(FileNotFoundError), (exam_folder() / "log").open("a") as log:
+    with contextlib.suppress(FileNotFoundError), (exam_directory() / "log").open("a") as log:
         log.write(json.dumps(line) + "\n")
 
 
@@ -76,7 +76,7 @@ def exam_command(session: Session, minutes: int, seed: int | None, yes: bool) ->
     skiffctl learn exam show 3     the third task; kubectl then works in its namespace
     skiffctl learn exam end        the points, and what you did
     """
-    if not (exam_folder() / "exam.json").exists():
+    if not (exam_directory() / "exam.json").exists():
         _begin(session, minutes, system_rng().randrange(10_000) if seed is None else seed, yes)
     found = _present(session)
     if session.now() >= found["end"]:
@@ -84,36 +84,36 @@ def exam_command(session: Session, minutes: int, seed: int | None, yes: bool) ->
     _start_log(session)
     click.echo(f"{clock(found['end'] - session.now())} left\n")
     for number, (name, points) in enumerate(found["tasks"].items(), 1):
-        click.echo(f"  {number:2}  {points} points  {Lesson.read(FOLDER / name).title}")
+        click.echo(f"  {number:2}  {points} points  {Lesson.read(LESSONS_DIRECTORY / name).title}")
     click.echo(f"\n  {SELF} exam show 1\n  {SELF} exam end")
 
 
 def _begin(session: Session, minutes: int, seed: int, yes: bool) -> None:
     """Returns when all scenes are set and the log has begun. If that fails, it removes everything again."""
     learner = Learner(session)
-    agree_to_cluster(session, learner, yes)
+    confirm_cluster(session, learner, yes)
     if learner.entry:
         learner.leave()
-    cluster = Reached(learner.kubeconfig, "default")
+    cluster = KubeconfigCluster(learner.kubeconfig, "default")
     tasks = draw(seed, lambda lesson: not lesson.lacks(cluster))
     click.echo(f"Setting the scenes of {len(tasks)} tasks … (--seed {seed} repeats this choice)", err=True)
     before = learner.work_in("default")
     found = {"tasks": tasks, "server": session.config.server, "end": session.now() + minutes * 60, "before": before}
     try:
-        write_file(exam_folder() / "exam.json", json.dumps(found).encode(), 0o600)
-        _each(session, found, Stage.open)
+        write_file(exam_directory() / "exam.json", json.dumps(found).encode(), 0o600)
+        _each(session, found, LessonEnvironment.open)
         _start_log(session)
         found["end"] = session.now() + minutes * 60
-        write_file(exam_folder() / "exam.json", json.dumps(found).encode(), 0o600)
+        write_file(exam_directory() / "exam.json", json.dumps(found).encode(), 0o600)
     except BaseException:
-        shutil.rmtree(exam_folder(), ignore_errors=True)
+        shutil.rmtree(exam_directory(), ignore_errors=True)
         _clear(session, found)
         raise
 
 
 def _start_log(session: Session) -> None:
     """Starts the process of the log unless it runs, since it does not outlive a restart of the machine."""
-    with (exam_folder() / "log").open("a+") as log:
+    with (exam_directory() / "log").open("a+") as log:
         try:
             fcntl.flock(log, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
@@ -122,18 +122,23 @@ def _start_log(session: Session) -> None:
         # With the file, the process has the lock until it ends.
         process = subprocess.Popen(program, stdin=log, stdout=pipe, stderr=subprocess.STDOUT, start_new_session=True)
     if process.stdout and (message := process.stdout.readline().decode().strip()) != READY:
-        raise Failure(f"the exam has no log: {message}")
+        raise CommandError(f"the exam has no log: {message}")
 
 
-def _each(session: Session, found: dict[str, Any], work: Callable[[Stage], None]) -> None:
+def _each(session: Session, found: dict[str, Any], work: Callable[[LessonEnvironment], None]) -> None:
     kubeconfig = Learner(session).kubeconfig
     with ThreadPoolExecutor(4) as pool:
-        list(pool.map(lambda name: work(Stage(Lesson.read(FOLDER / name), kubeconfig, True)), found["tasks"]))
+        list(
+            pool.map(
+                lambda name: work(LessonEnvironment(Lesson.read(LESSONS_DIRECTORY / name), kubeconfig, True)),
+                found["tasks"],
+            )
+        )
 
 
 def _clear(session: Session, found: dict[str, Any]) -> None:
     Learner(session).work_in(found["before"])
-    _each(session, found, Stage.close)
+    _each(session, found, LessonEnvironment.close)
 
 
 @command("show", "", exam_command)
@@ -142,11 +147,11 @@ def show(session: Session, number: int) -> None:
     """Show a task. kubectl then works in its namespace."""
     found = _present(session)
     if not 1 <= number <= len(found["tasks"]):
-        raise Failure(f"there are the tasks 1 to {len(found['tasks'])}")
+        raise CommandError(f"there are the tasks 1 to {len(found['tasks'])}")
     name = list(found["tasks"])[number - 1]
     Learner(session).work_in(f"learn-{name}")
     _note(at=session.now(), show=name)
-    lesson = Lesson.read(FOLDER / name)
+    lesson = Lesson.read(LESSONS_DIRECTORY / name)
     click.echo(f"{lesson.title} ({found['tasks'][name]} points)\n\n{plain(lesson.task)}\n")
     click.echo(f"kubectl works in the namespace learn-{name}. {clock(found['end'] - session.now())} left.")
 
@@ -155,27 +160,27 @@ def finish(session: Session) -> None:
     """End the exam: the points, what is missing, and what you did."""
     click.echo("Looking at your work, and removing the scenes …", err=True)
     try:
-        _judge(session, click.echo)
+        _grade(session, click.echo)
     except httpx.TransportError as error:
-        raise Failure(f"{transport_line(error)} If this cluster is gone, remove {exam_folder()}") from None
-    shutil.rmtree(exam_folder())
+        raise CommandError(f"{transport_line(error)} If this cluster is gone, remove {exam_directory()}") from None
+    shutil.rmtree(exam_directory())
 
 
 command("end", "", exam_command)(finish)
 
 
-def _judge(session: Session, tell: Callable[[str], None]) -> None:
+def _grade(session: Session, tell: Callable[[str], None]) -> None:
     """Tells the report, then removes the scenes. The learner and the clock may both come: the second one waits."""
-    found, result = _present(session), exam_folder() / "report"
-    with (exam_folder() / "exam.json").open() as file:
+    found, result = _present(session), exam_directory() / "report"
+    with (exam_directory() / "exam.json").open() as file:
         fcntl.flock(file, fcntl.LOCK_EX)
         if not result.exists():
             time.sleep(GRACE_SECONDS)
             over, missing = min(session.now(), found["end"]), dict[str, list[str]]()
             for name in found["tasks"]:
-                stage = Stage(Lesson.read(FOLDER / name), Learner(session).kubeconfig, True)
+                stage = LessonEnvironment(Lesson.read(LESSONS_DIRECTORY / name), Learner(session).kubeconfig, True)
                 missing[name] = stage.lesson.judge(stage.own)[1]
-            log = [json.loads(line) for line in (exam_folder() / "log").read_text().splitlines()]
+            log = [json.loads(line) for line in (exam_directory() / "log").read_text().splitlines()]
             told = report(found["tasks"], missing, [line for line in log if line["at"] <= over], over)
             write_file(result, told.encode(), 0o600)
         tell(result.read_text())
@@ -185,8 +190,8 @@ def _judge(session: Session, tell: Callable[[str], None]) -> None:
 @command("keep-log", "", exam_command)
 async def keep_log(session: Session) -> None:
     """(The exam starts this itself.) Note requests and changes, and end the exam when its time is over."""
-    client = UserClient(session.config, "skiffctl-learn")
-    informers = Informers(client, session.clock)
+    client = ExecAuthClient(session.config, "skiffctl-learn")
+    informers = InformerFactory(client, session.clock)
     for resource in (await session.catalog()).types:
         if resource.preferred and "watch" in resource.verbs and resource.plural not in _ROUTINE:
             informer = informers.of(resource.collection, dict)
@@ -207,9 +212,9 @@ async def keep_log(session: Session) -> None:
             for _, at, user, program, verb, about, status, _ in response["notes"]:
                 if user == own and program != "skiffctl-learn" and verb != "event" and about[0] != "/":
                     _note(at=at + late, verb=verb, about=about.partition(".")[0], status=status)
-        await session.clock.sleep(min(LOOK_SECONDS, left))
+        await session.clock.sleep(min(POLL_SECONDS, left))
     if os.fstat(0).st_nlink:
-        await asyncio.to_thread(_judge, session, lambda _: None)
+        await asyncio.to_thread(_grade, session, lambda _: None)
 
 
 def _note_change(session: Session, resource: Resource, synced: asyncio.Event, old: Obj | None, new: Obj | None) -> None:

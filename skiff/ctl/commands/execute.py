@@ -12,11 +12,11 @@ import click
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
-from skiff.ctl.failures import Failure
+from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command, names
 from skiff.ctl.pods import container_named, containers, pod_named
 from skiff.ctl.session import Session
-from skiff.ctl.streams import StreamOptions, talk
+from skiff.ctl.streams import StreamOptions, run_remote_stream
 from skiff.ctl.targets import ObjectTarget, versions
 
 
@@ -31,16 +31,16 @@ async def exec_command(session: Session, words: tuple[str, ...], container: str,
     skiffctl exec -it deploy/hello -c web -- sh
     """
     if not words:
-        raise Failure("pod, type/name or --filename must be specified")
+        raise CommandError("pod, type/name or --filename must be specified")
     dashed: int = click.get_current_context().meta["skiff.dashed"]
     if len(words) < 2 or dashed == len(words):
-        raise Failure("you must specify at least one command for the container")
+        raise CommandError("you must specify at least one command for the container")
     if not dashed:
-        raise Failure("exec [POD] [COMMAND] is not supported anymore. Use exec [POD] -- [COMMAND] instead")
+        raise CommandError("exec [POD] [COMMAND] is not supported anymore. Use exec [POD] -- [COMMAND] instead")
     pod = await pod_named(session, words[0])
     phase = (pod.get("status") or {}).get("phase")
     if phase in ("Succeeded", "Failed"):
-        raise Failure(f"cannot exec into a container in a completed pod; current phase is {phase}")
+        raise CommandError(f"cannot exec into a container in a completed pod; current phase is {phase}")
     name = container_named(pod, container, given["quiet"])
     return await _connected(session, pod, "exec", name, given, words[1:])
 
@@ -54,14 +54,16 @@ async def attach_command(session: Session, word: str, container: str, **given: A
     return await _attached(session, pod, container_named(pod, container, given["quiet"]), given)
 
 
-async def attended(session: Session, target: ObjectTarget, name: str, given: Obj, limit: float | None = None) -> None:
+async def wait_and_attach(
+    session: Session, target: ObjectTarget, name: str, given: Obj, limit: float | None = None
+) -> None:
     """Waits for a container, prints what it writes from its beginning on, and passes standard input to it."""
     pod: Obj | None = {}
     state: Obj = {}
     async with asyncio.timeout(limit):
         async for pod in versions(session, target):
             if pod is None:
-                raise Failure(f"pod {target.name} was deleted")
+                raise CommandError(f"pod {target.name} was deleted")
             status = pod.get("status") or {}
             every = [*status.get("containerStatuses", ()), *status.get("ephemeralContainerStatuses", ())]
             state = next((one["state"] for one in every if one["name"] == name), {})
@@ -101,7 +103,7 @@ async def _connected(
     stream_options = StreamOptions(stdin=stdin, stderr=stderr and not tty, tty=tty)
     metadata = pod["metadata"]
     path = f"/api/v1/namespaces/{metadata['namespace']}/pods/{metadata['name']}/{kind}?{stream_options.query(container, words)}"
-    code, message = await talk(session, path, stream_options)
+    code, message = await run_remote_stream(session, path, stream_options)
     if message and not quiet:
         click.echo(message if message.startswith("command ") else f"error: {message}", err=True)
     return code

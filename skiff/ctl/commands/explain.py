@@ -9,7 +9,7 @@ import click
 
 from apimachinery import Obj
 from kubeclient.discovery import Resource
-from skiff.ctl.failures import Failure
+from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
 from skiff.ctl.session import Session
 
@@ -34,7 +34,7 @@ async def explain_command(session: Session, what: str, recursive: bool, api_vers
     root = found.base.removeprefix("/")
     paths = (await session.client.get("/openapi/v3"))["paths"]
     if root not in paths:
-        raise Failure(f'couldn\'t find resource for "{found.group}/{found.version}, Resource={found.plural}"')
+        raise CommandError(f'couldn\'t find resource for "{found.group}/{found.version}, Resource={found.plural}"')
     path, _, query = paths[root]["serverRelativeURL"].partition("?")
     document = await session.client.get(path, parse_qsl(query))
     for line in explained(document["components"]["schemas"], found, fields, recursive):
@@ -42,12 +42,12 @@ async def explain_command(session: Session, what: str, recursive: bool, api_vers
 
 
 def explained(schemas: dict[str, Obj], found: Resource, fields: list[str], recursive: bool) -> list[str]:
-    """Returns the lines that `explain` prints for a resource or field. Raises `Failure` for an unknown field."""
+    """Returns the lines that `explain` prints for a resource or field. Raises `CommandError` for an unknown field."""
     schema, required = _root(schemas, found), False
     for field in fields:
         inner = _inside(schemas, schema)
         if field not in (inner.get("properties") or {}):
-            raise Failure(f'field "{field}" does not exist')
+            raise CommandError(f'field "{field}" does not exist')
         schema, required = inner["properties"][field], field in (inner.get("required") or ())
     lines = [f"GROUP:      {found.group}"] if found.group else []
     lines += [f"KIND:       {found.kind}", f"VERSION:    {found.version}", ""]
@@ -78,7 +78,7 @@ def _root(schemas: dict[str, Obj], found: Resource) -> Obj:
             named = gvk.get("group") or "", gvk.get("version"), gvk.get("kind")
             if named == (found.group, found.version, found.kind):
                 return schema
-    raise Failure(f"the server describes no {found.kind} of {found.api_version}")
+    raise CommandError(f"the server describes no {found.kind} of {found.api_version}")
 
 
 def _reference(schema: Obj) -> str:

@@ -6,13 +6,13 @@ import click
 
 from component_base.flags import parse_mapping
 from skiff.ctl.commands.create import made
-from skiff.ctl.failures import Failure
-from skiff.ctl.options import MAKING, command
+from skiff.ctl.failures import CommandError
+from skiff.ctl.options import CREATE_OPTIONS, command
 from skiff.ctl.session import Session
-from skiff.ctl.targets import current
+from skiff.ctl.targets import fetch_selected
 
 
-@command("expose", f"words files {MAKING}")
+@command("expose", f"words files {CREATE_OPTIONS}")
 @click.option("--name", default="", help="Name of the service.")
 @click.option("--port", default="", help="Port of the service.")
 @click.option("--target-port", default="", help="Port of the pods, number or name.")
@@ -29,12 +29,12 @@ async def expose_command(session: Session, **given: Any) -> None:
     \b
     skiffctl expose deploy/hello --port=80 --target-port=8080
     """
-    async for _, obj in current(session, given | {"local": given["filename"]}):
+    async for _, obj in fetch_selected(session, given | {"local": given["filename"]}):
         await made(session, service_of(obj, given), given, "exposed")
 
 
 def service_of(obj: dict[str, Any], given: dict[str, Any]) -> dict[str, Any]:
-    """Builds the Service that exposes an object. Raises `Failure` if selector or ports cannot be determined."""
+    """Builds the Service that exposes an object. Raises `CommandError` if selector or ports cannot be determined."""
     selector = parse_mapping(given["labels"]) if given["labels"] else _selector(obj)
     ports = _ports(obj, given)
     metadata: dict[str, Any] = {"name": given["name"] or obj["metadata"]["name"]}
@@ -54,10 +54,10 @@ def _selector(obj: dict[str, Any]) -> dict[str, str]:
     else:
         selector = (obj.get("spec") or {}).get("selector") or {}
         if selector.get("matchExpressions"):
-            raise Failure("couldn't convert expressions to a map of labels; use --selector")
+            raise CommandError("couldn't convert expressions to a map of labels; use --selector")
         found = selector.get("matchLabels", selector)
     if not found:
-        raise Failure("couldn't retrieve selectors via --selector flag or introspection")
+        raise CommandError("couldn't retrieve selectors via --selector flag or introspection")
     return dict(found)
 
 
@@ -76,9 +76,9 @@ def _ports(obj: dict[str, Any], given: dict[str, Any]) -> list[dict[str, Any]]:
             protocols = dict.fromkeys(one.get("protocol", "TCP") for one in own if one["port"] == number)
             found += [{"port": number, "protocol": protocol} for protocol in protocols] or [{"port": number}]
         if not found:
-            raise Failure(f"--port {given['port']!r} is no port")
+            raise CommandError(f"--port {given['port']!r} is no port")
     if not found and given["cluster_ip"] != "None":
-        raise Failure("couldn't find port via --port flag or introspection")
+        raise CommandError("couldn't find port via --port flag or introspection")
     for number, port in enumerate(found, 1):
         if len(found) > 1:
             port.setdefault("name", f"port-{number}")

@@ -11,15 +11,15 @@ import click
 
 from apimachinery import errors
 from apimachinery.errors import tolerate
-from skiff.ctl.failures import Failure
+from skiff.ctl.failures import CommandError
+from skiff.ctl.object_history import exact_revision_params, revision_at, time_at
 from skiff.ctl.options import command
-from skiff.ctl.past import exactly, revision_at, time_at
 from skiff.ctl.printing.columns import Columns
 from skiff.ctl.printing.documents import list_of
 from skiff.ctl.printing.formats import name_of, printer
 from skiff.ctl.printing.server_table import TABLE, TablePrinter, sorter
 from skiff.ctl.session import Session
-from skiff.ctl.targets import ObjectTarget, items_of, named, pages, query, watched
+from skiff.ctl.targets import ObjectTarget, items_of, pages, query, resolve_targets, watch_after_list
 
 
 @command("get", "words files selector field-selector everywhere output no-headers ignore-not-found subresource")
@@ -64,13 +64,13 @@ class _Get:
 
     async def run(self) -> None:
         given = self.given
-        targets = await named(self.session, given)
+        targets = await resolve_targets(self.session, given)
         if given["everywhere"] and any(one.name for one in targets):
-            raise Failure("a resource cannot be retrieved by name across all namespaces")
+            raise CommandError("a resource cannot be retrieved by name across all namespaces")
         targets = [one.below(given["subresource"]) for one in targets]
         if given["past"]:
             if given["watch"] or given["watch_only"] or given["subresource"]:
-                raise Failure("--at shows one past state: leave out --watch and --subresource")
+                raise CommandError("--at shows one past state: leave out --watch and --subresource")
             self.revision = await revision_at(self.session, given["past"])
             from kinds.parts import ages
 
@@ -144,7 +144,10 @@ class _Get:
         if self.given["sort_by"] and self.accept == TABLE:
             params["includeObject"] = "Object"
         with self.failures, tolerate(404) if self.given["ignore_not_found"] else nullcontext():
-            found = [page async for page in pages(self.session, path, params, exactly(self.revision), self.accept)]
+            found = [
+                page
+                async for page in pages(self.session, path, params, exact_revision_params(self.revision), self.accept)
+            ]
             if self.revision and target.name and not (found[0].get("rows") or found[0].get("items")):
                 raise errors.not_found(target.type.plural, target.type.group, target.name)
             return found
@@ -153,7 +156,7 @@ class _Get:
     async def _watch(self, targets: list[ObjectTarget]) -> None:
         """Prints the present objects, then changes until the user stops it, or the server lacks the history for it."""
         if len(targets) != 1:
-            raise Failure("you may only specify a single resource type when watching")
+            raise CommandError("you may only specify a single resource type when watching")
         target, given, client = targets[0], self.given, self.session.client
         names = f"metadata.name={target.name}" if target.name else ""
         params = query(given["selector"], ",".join(filter(None, (given["field_selector"], names))))
@@ -178,5 +181,5 @@ class _Get:
         if not given["watch_only"]:
             for obj in [listing] if tables else items_of(listing, target.type):
                 show("ADDED", obj)
-        async for kind, obj in watched(self.session, collection, params, listing, self.accept):
+        async for kind, obj in watch_after_list(self.session, collection, params, listing, self.accept):
             show(kind, obj)

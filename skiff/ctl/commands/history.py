@@ -8,8 +8,8 @@ import click
 
 from apimachinery import timestamps
 from kinds.parts import ages
-from skiff.ctl import past
-from skiff.ctl.failures import Failure
+from skiff.ctl import object_history
+from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
 from skiff.ctl.printing.columns import show
 from skiff.ctl.session import Session
@@ -38,13 +38,13 @@ async def history_command(session: Session, words: tuple[str, ...], status: bool
     """
     for target in await resolve(session, words):
         if not target.name:
-            raise Failure("history is about one object: name it like deploy/hello")
+            raise CommandError("history is about one object: name it like deploy/hello")
         rows, time, hidden = [["REVISION", "AGE", "BY", "CHANGE"]], "", 0
-        async for kind, new, old in past.changes(session, target):
+        async for kind, new, old in object_history.changes(session, target):
             revision = new["metadata"]["resourceVersion"]
             who, known = writer(new, old)
             if kind == "DELETED":
-                who, known = "", timestamps.format(await past.time_at(session, revision))
+                who, known = "", timestamps.format(await object_history.time_at(session, revision))
             # If a write leaves no time, take that of the next version, which usually follows soon.
             time = known or time
             found = _ENDS.get(kind) or [one for one in changes(old, new) if status or not one.startswith("status")]
@@ -57,7 +57,7 @@ async def history_command(session: Session, words: tuple[str, ...], status: bool
             if not limit:
                 break
         if len(rows) == 1 and not hidden:
-            raise Failure(f"the store has no version of {target}")
+            raise CommandError(f"the store has no version of {target}")
         show(rows)
         if hidden:
             click.echo(f"Left out: {hidden} times only the status has changed (--status shows it)")

@@ -5,12 +5,12 @@ from typing import Any
 import click
 
 from apimachinery import Obj
-from skiff.ctl.failures import Failure
+from skiff.ctl.command_line import Command
+from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
 from skiff.ctl.printing.formats import report
 from skiff.ctl.session import Session
-from skiff.ctl.targets import ObjectTarget, current, patched
-from skiff.ctl.words import Command
+from skiff.ctl.targets import ObjectTarget, fetch_selected, patch_object
 
 #: Each rollout has its own, so nobody has to allow that it changes.
 CAUSE = "kubernetes.io/change-cause"
@@ -18,8 +18,8 @@ _FIELDS = {"label": "labels", "annotate": "annotations"}
 
 
 def split(words: tuple[str, ...]) -> tuple[list[str], dict[str, str | None]]:
-    """Splits arguments into object names and key changes; None removes a key. Raises `Failure` if a key is both set and
-    removed.
+    """Splits arguments into object names and key changes; None removes a key. Raises `CommandError` if a key is both
+    set and removed.
     """
     objects: list[str] = []
     changes: dict[str, str | None] = {}
@@ -33,7 +33,7 @@ def split(words: tuple[str, ...]) -> tuple[list[str], dict[str, str | None]]:
             objects.append(word)
             continue
         if changes.get(key, change) != change:
-            raise Failure(f'can not both modify and remove "{key}" in the same command')
+            raise CommandError(f'can not both modify and remove "{key}" in the same command')
         changes[key] = change
     return objects, changes
 
@@ -47,8 +47,8 @@ def _declare(name: str, summary: str) -> Command:
     async def run(session: Session, **given: Any) -> None:
         words, changes = split(given["words"])
         if not changes and not given["list_"]:
-            raise Failure(f"at least one {name.replace('ate', 'ation')} update is required")
-        async for target, obj in current(session, {**given, "words": words}):
+            raise CommandError(f"at least one {name.replace('ate', 'ation')} update is required")
+        async for target, obj in fetch_selected(session, {**given, "words": words}):
             with session.failures:
                 await _change(session, name, target, obj, changes, given)
 
@@ -68,7 +68,7 @@ async def _change(
         if value is None and key not in have and not given["output"]:
             click.echo(f'{word} "{key}" not found.')
         elif value is not None and have.get(key, value) != value and not given["overwrite"] and key != CAUSE:
-            raise Failure(f"'{key}' already has a value ({have[key]}), and --overwrite is false")
+            raise CommandError(f"'{key}' already has a value ({have[key]}), and --overwrite is false")
     new = {key: value for key, value in changes.items() if have.get(key) != value}
     past = "annotated"
     if word == "label":
@@ -77,7 +77,7 @@ async def _change(
     if given["resource_version"]:
         metadata["resourceVersion"] = given["resource_version"]
     if new:
-        obj = await patched(session, target, obj, {"metadata": metadata}, given)
+        obj = await patch_object(session, target, obj, {"metadata": metadata}, given)
     report(obj, past, given["output"], given["dry_run"])
 
 

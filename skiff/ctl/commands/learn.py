@@ -16,18 +16,18 @@ import click
 
 from component_base.pki import write_file
 from skiff.cluster.config.user_kubeconfig import CONTEXT
-from skiff.ctl.commands.config import changed
-from skiff.ctl.failures import Failure, Said
+from skiff.ctl.command_line import CommandEntry
+from skiff.ctl.commands.config import edit_kubeconfig
+from skiff.ctl.failures import AlreadyReportedError, CommandError
 from skiff.ctl.options import command, group
 from skiff.ctl.session import Session, merged_document
-from skiff.ctl.words import CommandEntry
-from skiff.learn.lesson import FOLDER, Flaw, Lesson, course
-from skiff.learn.stage import Reached, Stage
+from skiff.learn.environment import KubeconfigCluster, LessonEnvironment
+from skiff.learn.lesson import LESSONS_DIRECTORY, InvalidLessonError, Lesson, course
 from skiff.testing.cluster import Cluster
 from skiff.testing.host import Host
 
 #: `check` looks again some times, since what the learner has just begun, such as the start of a pod, takes a while.
-LOOKS, PAUSE_SECONDS = 8, 0.5
+CHECK_ATTEMPTS, PAUSE_SECONDS = 8, 0.5
 #: What the learner types to get here: in a clone, skiffctl is not on the path.
 SELF = f"{'skiffctl' if shutil.which('skiffctl') else sys.argv[0]} learn"
 PROGRESS = Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state", "skiff", "learn.json")
@@ -45,7 +45,7 @@ def names() -> list[str]:
     return [name for chapter in course()["chapters"].values() for name in chapter]
 
 
-def exam_folder() -> Path:
+def exam_directory() -> Path:
     """Returns the directory with the exam's `exam.json`, log and final report. It is deleted once the report has been
     shown.
     """
@@ -83,8 +83,8 @@ class Learner:
     def work_in(self, namespace: str) -> str:
         """Changes the namespace in which the learner's commands work. Returns the earlier one."""
         name = self.kubeconfig["current-context"]
-        with changed(self._session.flags, "contexts", name) as document:
-            context = Reached.context({**document, "current-context": name})
+        with edit_kubeconfig(self._session.flags, "contexts", name) as document:
+            context = KubeconfigCluster.context({**document, "current-context": name})
             before, context["namespace"] = context.get("namespace", "default"), namespace
         return str(before)
 
@@ -95,22 +95,22 @@ class Learner:
 
     def lesson(self) -> Lesson:
         if self.entry is None:
-            raise Failure(f"no lesson has begun in this cluster: `{SELF} start` begins one")
+            raise CommandError(f"no lesson has begun in this cluster: `{SELF} start` begins one")
         return Lesson.read(Path(self.entry["folder"]))
 
-    def present(self) -> Stage:
+    def present(self) -> LessonEnvironment:
         lesson = self.lesson()
-        return Stage(lesson, self.kubeconfig, lesson.is_ours or bool(self.entry and self.entry["whole"]))
+        return LessonEnvironment(lesson, self.kubeconfig, lesson.is_ours or bool(self.entry and self.entry["whole"]))
 
-    def begin(self, lesson: Lesson, is_whole: bool) -> Stage:
-        """Ends the active lesson and records a new one. Setup follows in `Stage.open`; if that fails, the lesson can
-        still be quit.
+    def begin(self, lesson: Lesson, is_whole: bool) -> LessonEnvironment:
+        """Ends the active lesson and records a new one. Setup follows in `LessonEnvironment.open`; if that fails, the
+        lesson can still be quit.
         """
-        if exam_folder().exists():
-            raise Failure(f"an exam is running, without lessons and hints: `{SELF} exam`")
-        stage = Stage(lesson, self.kubeconfig, lesson.is_ours or is_whole)
+        if exam_directory().exists():
+            raise CommandError(f"an exam is running, without lessons and hints: `{SELF} exam`")
+        stage = LessonEnvironment(lesson, self.kubeconfig, lesson.is_ours or is_whole)
         if lacking := lesson.lacks(stage.own):
-            raise Failure(f"this lesson needs {lacking}")
+            raise CommandError(f"this lesson needs {lacking}")
         if self.entry:
             self.leave()
         stage.make_namespace()  # who may not do this could not end the lesson either
@@ -124,9 +124,9 @@ class Learner:
         """Ends the present lesson, and removes all that belongs to it."""
         try:
             stage = self.present()
-        except Flaw:  # somebody has removed its folder: the namespace has to go all the same
+        except InvalidLessonError:  # somebody has removed its folder: the namespace has to go all the same
             directory = Path(self.notes["open"][self._session.config.server]["folder"])
-            stage = Stage(Lesson(directory, "", "", {}), self.kubeconfig, True)
+            stage = LessonEnvironment(Lesson(directory, "", "", {}), self.kubeconfig, True)
         click.echo(f"Removing the namespace {stage.namespace} …", err=True)
         stage.close()
         self.work_in(self.notes["open"].pop(self._session.config.server)["before"])
@@ -135,7 +135,7 @@ class Learner:
     def check(self) -> tuple[list[str], list[str]]:
         """Checks the active lesson and returns its met and unmet goals."""
         stage = self.present()
-        for _ in range(LOOKS):
+        for _ in range(CHECK_ATTEMPTS):
             reached, missing = stage.lesson.judge(stage.cluster)
             if not missing:
                 self.notes["done"] = list(dict.fromkeys([*self.notes["done"], stage.lesson.folder.name]))
@@ -164,7 +164,7 @@ def learn_command(session: Session) -> None:
         click.echo(f"\n{title}")
         for name in chapter:
             mark = "✓" if name in learner.notes["done"] else "→" if name == learner.next else " "
-            click.echo(f"  {mark} {name:18} {Lesson.read(FOLDER / name).title}")
+            click.echo(f"  {mark} {name:18} {Lesson.read(LESSONS_DIRECTORY / name).title}")
     click.echo(f"\nNext: {SELF} start" if learner.next else "\nYou have done them all.")
 
 
@@ -176,11 +176,11 @@ def start(session: Session, name: str, whole_cluster: bool, yes: bool) -> None:
     """Begin a lesson: the next one, one of the list, or that in a folder."""
     learner = Learner(session)
     lesson = _read(name or learner.next or names()[0], learner, yes)
-    agree_to_cluster(session, learner, yes)
+    confirm_cluster(session, learner, yes)
     _open(learner.begin(lesson, whole_cluster))
 
 
-def agree_to_cluster(session: Session, learner: Learner, yes: bool) -> None:
+def confirm_cluster(session: Session, learner: Learner, yes: bool) -> None:
     """Asks for confirmation before running lessons in a cluster that may not be the user's own."""
     server = session.config.server
     is_own = urlsplit(server).hostname in ("127.0.0.1", "localhost") or learner.kubeconfig["current-context"] == CONTEXT
@@ -188,7 +188,7 @@ def agree_to_cluster(session: Session, learner: Learner, yes: bool) -> None:
         _ask(f"Lessons make and remove objects in the cluster {server}, and some mark its nodes.", server, learner, yes)
 
 
-def _open(stage: Stage) -> None:
+def _open(stage: LessonEnvironment) -> None:
     stage.open()
     lesson = stage.lesson
     click.echo(f"{lesson.title}\n\n{plain(lesson.task)}\n\nLook first:\n\n{plain(lesson.parts['Look'])}\n")
@@ -207,9 +207,9 @@ def plain(text: str) -> str:
 def _read(name: str, learner: Learner, yes: bool) -> Lesson:
     """Asks before a stranger's lesson runs the first time."""
     if name in names():
-        return Lesson.read(FOLDER / name)
+        return Lesson.read(LESSONS_DIRECTORY / name)
     if not Path(name).is_dir():
-        raise Failure(f"there is no lesson {name!r}, and no such folder: `{SELF}` lists the lessons")
+        raise CommandError(f"there is no lesson {name!r}, and no such folder: `{SELF}` lists the lessons")
     lesson = Lesson.read(Path(name).absolute())
     warning = f"{lesson.folder} is not skiff's own: its check and its commands run on this machine as you.\n"
     _ask(f"{warning}In the cluster they get a namespace, and rights in it only.", str(lesson.folder), learner, yes)
@@ -221,7 +221,7 @@ def _ask(text: str, about: str, learner: Learner, yes: bool) -> None:
     if about not in learner.notes["agreed"]:
         click.echo(text, err=True)
         if not yes and not click.confirm("Go on?", err=True):
-            raise Said
+            raise AlreadyReportedError
         learner.notes["agreed"].append(about)
         learner.keep()
 
@@ -232,7 +232,7 @@ def check(session: Session) -> None:
     reached, missing = Learner(session).check()
     click.echo("\n".join([*(f"✓ {goal}" for goal in reached), *(f"✗ Not yet: {goal}" for goal in missing)]))
     if missing:
-        raise Said
+        raise AlreadyReportedError
     click.echo(f"\nDone! A solution with its reason, and the next lesson:\n\n  {SELF} show\n  {SELF} start")
 
 
@@ -273,7 +273,7 @@ def leave(session: Session) -> None:
 @click.argument("name")
 def new(session: Session, name: str) -> None:
     """Make a folder with a small lesson, for you to change."""
-    shutil.copytree(FOLDER / "quiet-shop", name)
+    shutil.copytree(LESSONS_DIRECTORY / "quiet-shop", name)
     click.echo(f"Change the files in {name}, then:\n\n  {SELF} test {name}")
 
 
@@ -288,7 +288,7 @@ def test(session: Session, name: str, here: bool, whole_cluster: bool, yes: bool
     lesson = _read(name, learner, yes)
     with contextlib.ExitStack() as ends:
         if here:
-            agree_to_cluster(session, learner, yes)
+            confirm_cluster(session, learner, yes)
             cluster, kubeconfig = None, learner.kubeconfig
         else:
             directory = ends.enter_context(tempfile.TemporaryDirectory())
@@ -296,7 +296,7 @@ def test(session: Session, name: str, here: bool, whole_cluster: bool, yes: bool
             cluster = ends.enter_context(contextlib.closing(Cluster(host.connect(), Path(directory))))
             cluster.play(cpu="1m", memory="1Mi")  # without it, there would be no metrics
             kubeconfig = json.loads(cluster.kubeconfig.read_text())
-        stage = Stage(lesson, kubeconfig, lesson.is_ours or whole_cluster)
+        stage = LessonEnvironment(lesson, kubeconfig, lesson.is_ours or whole_cluster)
         try:
             stage.rehearse(cluster)
         except BaseException:  # also Ctrl-C: nothing else would remove the scene

@@ -23,7 +23,7 @@ import click
 from websockets.asyncio.server import ServerConnection, unix_serve
 from websockets.exceptions import ConnectionClosed
 
-from apiserver.dashboard.front import page
+from apiserver.dashboard.middleware import page
 from component_base.listening.guard import Guard
 from component_base.listening.heads import HeadError
 from component_base.listening.listener import start_stream_server
@@ -31,12 +31,12 @@ from component_base.tasks import first_of
 from kubeclient.kubeconfig import KubeConfigError
 from serving.byte_streams import CHUNK, dial_unix
 from serving.http_proxy import proxy_request
-from skiff.ctl.commands.learn import YES, Learner, again, agree_to_cluster
-from skiff.ctl.commands.port_forward import asked, lead, reject
+from skiff.ctl.commands.learn import YES, Learner, again, confirm_cluster
+from skiff.ctl.commands.port_forward import lead, read_request_head, reject
 from skiff.ctl.options import command
 from skiff.ctl.session import Session
 from skiff.ctl.streams import RESIZE, STDIN, STDOUT, frame, parse
-from skiff.learn.lesson import FOLDER, Lesson, course
+from skiff.learn.lesson import LESSONS_DIRECTORY, Lesson, course
 
 #: Bytes of keys that wait for a program that does not read. A terminal drops what comes beyond.
 MAX_UNREAD = 1 << 20
@@ -48,7 +48,7 @@ _LOOPBACK = re.compile(rb"(127\.0\.0\.1|localhost|\[::1\])(:\d+)?")
 @YES
 async def page_command(session: Session, yes: bool) -> None:
     """Do the lessons in your browser, beside a terminal, until Ctrl-C."""
-    agree_to_cluster(session, Learner(session), yes)
+    confirm_cluster(session, Learner(session), yes)
     secret = f"/{secrets.token_urlsafe(16)}"
     with tempfile.TemporaryDirectory() as directory:
         inner = f"{directory}/learn"
@@ -77,7 +77,7 @@ async def _pass_on(
     session: Session, secret: str, inner: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, guard: Guard
 ) -> None:
     try:
-        method, path, headers = await asked(reader)
+        method, path, headers = await read_request_head(reader)
         if not _is_same_origin(headers):
             return reject(writer, 403, "this page only accepts requests from itself, at 127.0.0.1 or localhost")
         if not secrets.compare_digest(path[: len(secret) + 1].encode(), f"{secret}/".encode()):
@@ -118,7 +118,7 @@ async def _talk(session: Session, browser: ServerConnection) -> None:
 def _state(session: Session) -> dict[str, Any]:
     learner = Learner(session)
     chapters = [
-        [title, [[name, Lesson.read(FOLDER / name).title, name in learner.notes["done"]] for name in names]]
+        [title, [[name, Lesson.read(LESSONS_DIRECTORY / name).title, name in learner.notes["done"]] for name in names]]
         for title, names in course()["chapters"].items()
     ]
     found = {"chapters": chapters, "next": learner.next}

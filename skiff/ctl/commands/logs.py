@@ -8,11 +8,11 @@ import click
 from apimachinery import Obj
 from apimachinery.errors import StatusError
 from component_base.rounding import half_away_from_zero
-from skiff.ctl.failures import Failure, lines
+from skiff.ctl.failures import CommandError, lines
 from skiff.ctl.options import command, names
 from skiff.ctl.pods import container_named, containers, pods_of
 from skiff.ctl.session import Session, seconds
-from skiff.ctl.targets import listed, of_type, parse
+from skiff.ctl.targets import list_objects, of_type, parse
 
 _SELECTED_TAIL = 10
 
@@ -42,7 +42,7 @@ async def logs_command(session: Session, **given: Any) -> None:
     """
     sources = await _sources(session, given)
     if given["follow"] and len(sources) > given["max_log_requests"]:
-        raise Failure(
+        raise CommandError(
             f"you are attempting to follow {len(sources)} log streams, but maximum allowed concurrency is "
             f"{given['max_log_requests']}, use --max-log-requests to increase the limit"
         )
@@ -61,12 +61,12 @@ async def _sources(session: Session, given: Obj) -> list[tuple[str, str, str]]:
     words, container = given["words"], given["container"]
     if given["selector"]:
         if words:
-            raise Failure("only a selector (-l) or a POD name is allowed")
-        pods = await listed(session, await of_type(session, "pods", session.namespace), given["selector"])
+            raise CommandError("only a selector (-l) or a POD name is allowed")
+        pods = await list_objects(session, await of_type(session, "pods", session.namespace), given["selector"])
         if not pods:
             click.echo(f"No resources found in {session.namespace} namespace.", err=True)
     elif not words:
-        raise Failure(
+        raise CommandError(
             "expected 'logs [-f] [-p] (POD | TYPE/NAME) [-c CONTAINER]'.\n"
             "POD or TYPE/NAME is a required argument for the logs command"
         )
@@ -75,7 +75,7 @@ async def _sources(session: Session, given: Obj) -> list[tuple[str, str, str]]:
         target = parse(words[:1], await session.catalog(), session.namespace, "pods")[0]
         pods = await pods_of(session, target)
         if not pods:
-            raise Failure(f"{target} has no pods")
+            raise CommandError(f"{target} has no pods")
         if not given["all_pods"]:
             if len(pods) > 1:
                 click.echo(f"Found {len(pods)} pods, using pod/{pods[0]['metadata']['name']}", err=True)
@@ -94,7 +94,7 @@ def _parameters(given: Obj) -> dict[str, str]:
     if tail is not None and tail >= 0:
         parameters["tailLines"] = str(tail)
     if given["since"] and given["since_time"]:
-        raise Failure("at most one of `sinceTime` or `since` may be specified")
+        raise CommandError("at most one of `sinceTime` or `since` may be specified")
     if given["since"]:
         parameters["sinceSeconds"] = str(max(1, half_away_from_zero(seconds(given["since"]))))
     more = {"sinceTime": given["since_time"], "limitBytes": given["limit_bytes"]}

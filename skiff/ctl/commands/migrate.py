@@ -11,19 +11,19 @@ import httpx
 
 from apimachinery import Obj
 from apimachinery.schema import type_of
-from apimachinery.schema.nodes import DecodeError, Findings
+from apimachinery.schema.nodes import DecodeError, DecodeReport
 from kinds.resources import find_kind
 from kinds.validation import validate_create
-from skiff.ctl.failures import Failure
-from skiff.ctl.gateways import GROUP, Source, migrate
+from skiff.ctl.command_line import CommandGroup
+from skiff.ctl.failures import CommandError
+from skiff.ctl.ingress_to_gateway import GROUP, SourceIngress, migrate
 from skiff.ctl.manifests import load
 from skiff.ctl.options import command
 from skiff.ctl.printing.documents import to_yaml
 from skiff.ctl.session import Session
-from skiff.ctl.targets import known, listed, resolve
-from skiff.ctl.words import CommandGroup
+from skiff.ctl.targets import list_if_allowed, list_objects, resolve
 
-_PATIENCE, _MAX_BODY = 10.0, 1 << 20
+_TIMEOUT_SECONDS, _MAX_BODY = 10.0, 1 << 20
 _HEADERS = "location", "content-type", "cache-control", "access-control-allow-origin"
 migrate_command = CommandGroup("migrate", help="Print objects of a newer API that do what those of an older one do.")
 
@@ -41,10 +41,13 @@ async def ingress(session: Session, name: str, gateway_class: str, gateway: str,
         objects = [_valid(*one, here) for one in loaded if one[1]["kind"] in ("Ingress", "Service")]
     else:
         (target,) = await resolve(session, ["ingresses.networking.k8s.io"], everywhere=given["everywhere"])
-        objects = [*await listed(session, target), *(await known(session, "services", target.namespace) or ())]
+        objects = [
+            *await list_objects(session, target),
+            *(await list_if_allowed(session, "services", target.namespace) or ()),
+        ]
     objects = [one for one in objects if one["kind"] == "Service" or name in ("", one["metadata"]["name"])]
     if not any(one["kind"] == "Ingress" for one in objects):
-        raise Failure(f"there is no Ingress {name}".rstrip())
+        raise CommandError(f"there is no Ingress {name}".rstrip())
     if check:
         front = await session.client.get(f"/apis/{GROUP}/v1/namespaces/{here}/gateways/{gateway}")
         return await compare([one for one in objects if one["kind"] == "Ingress"], front)
@@ -54,18 +57,20 @@ async def ingress(session: Session, name: str, gateway_class: str, gateway: str,
 
 
 def _valid(source: str, obj: Obj, namespace: str) -> Obj:
-    """The object with a namespace. Raises Failure if a server would refuse it."""
+    """The object with a namespace. Raises CommandError if a server would refuse it."""
     group, _, version = obj["apiVersion"].rpartition("/")
     info, type_ = find_kind(group, version, obj["kind"]), type_of(group, version, obj["kind"])
     if info is None or type_ is None:
-        raise Failure(f"{source}: {obj['kind']} has no version {obj['apiVersion']}; write it for networking.k8s.io/v1")
+        raise CommandError(
+            f"{source}: {obj['kind']} has no version {obj['apiVersion']}; write it for networking.k8s.io/v1"
+        )
     obj = {**obj, "metadata": {"namespace": namespace, **(obj.get("metadata") or {})}}
     try:
-        obj = type_.decode(obj, None, Findings())
+        obj = type_.decode(obj, None, DecodeReport())
     except DecodeError as error:
-        raise Failure(f"{source}: {error}") from None
+        raise CommandError(f"{source}: {error}") from None
     if obj["kind"] == "Ingress" and (found := validate_create(info, obj)):
-        raise Failure(f"{source}: {found[0]}")
+        raise CommandError(f"{source}: {found[0]}")
     return obj
 
 
@@ -74,15 +79,17 @@ async def compare(ingresses: list[Obj], gateway: Obj) -> int:
     new, different = ((gateway.get("status") or {}).get("addresses") or [{}])[0].get("value"), 0
     # Only answers count. Each host needs a connection of its own, or else a Gateway answers that it is misdirected.
     limits = httpx.Limits(max_keepalive_connections=0)
-    async with httpx.AsyncClient(verify=False, trust_env=False, timeout=_PATIENCE, limits=limits) as client:
+    async with httpx.AsyncClient(verify=False, trust_env=False, timeout=_TIMEOUT_SECONDS, limits=limits) as client:
         for one in ingresses:
             at = (((one.get("status") or {}).get("loadBalancer") or {}).get("ingress") or [{}])[0]
             old = at.get("ip") or at.get("hostname")
             if not old or not new or old == new:
                 text = f"Ingress {one['metadata']['name']} has address {old}, and the Gateway {new}"
-                raise Failure(f"{text}: each needs its own, as with `skiff up --load-balancer-pool`")
+                raise CommandError(f"{text}: each needs its own, as with `skiff up --load-balancer-pool`")
             for request in requests(one):
-                before, after = await asyncio.gather(*(answer(client, address, *request) for address in (old, new)))
+                before, after = await asyncio.gather(
+                    *(fetch_response_summary(client, address, *request) for address in (old, new))
+                )
                 different += before != after
                 for what in [what for what in before if before[what] != after[what]]:
                     click.echo(f"{'{}://{}{}'.format(*request)}: {what} {before[what]!r}, then {after[what]!r}")
@@ -97,7 +104,7 @@ def requests(ingress: Obj) -> Iterator[tuple[str, str, str]]:
     HTTPS is skipped for hosts without a certificate: an Ingress serves an untrusted default, and a Gateway does not
     respond.
     """
-    source = Source(ingress)
+    source = SourceIngress(ingress)
     secure = {host for one in source.spec.get("tls") or () for host in one.get("hosts") or source.hosts}
     places = [(host, re.split(r"[][(){}|^$*\\]", path)[0].rstrip("/")) for (host, path, _), _ in source.paths()]
     for host, path in dict.fromkeys([*places, *((host, "") for host in ("", *source.hosts))]):
@@ -106,12 +113,14 @@ def requests(ingress: Obj) -> Iterator[tuple[str, str, str]]:
             yield from [(way, host.replace("*", "any") or "any.invalid", path + end) for way in ways]
 
 
-async def answer(client: httpx.AsyncClient, address: str, scheme: str, host: str, path: str) -> dict[str, str]:
+async def fetch_response_summary(
+    client: httpx.AsyncClient, address: str, scheme: str, host: str, path: str
+) -> dict[str, str]:
     """Sends a GET and returns the status, body hash and headers to compare."""
     url = f"{scheme}://{f'[{address}]' if address.count(':') > 1 else address}{path}"
     more: Any = {"headers": {"Host": host, "Origin": "https://any.invalid"}, "extensions": {"sni_hostname": host}}
     try:
-        async with asyncio.timeout(_PATIENCE), client.stream("GET", url, **more) as found:
+        async with asyncio.timeout(_TIMEOUT_SECONDS), client.stream("GET", url, **more) as found:
             body = await anext(found.aiter_bytes(_MAX_BODY), b"")
     except (httpx.HTTPError, TimeoutError) as error:
         return dict.fromkeys(("status", "body", *_HEADERS), "") | {"status": type(error).__name__}

@@ -7,13 +7,13 @@ from typing import Any
 import click
 
 from apimachinery.errors import StatusError
-from skiff.ctl.failures import Failure
+from skiff.ctl.command_line import Command
+from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
 from skiff.ctl.owners import controller_of
-from skiff.ctl.printing.formats import RAN, report
+from skiff.ctl.printing.formats import DRY_RUN_SUFFIXES, report
 from skiff.ctl.session import Session, seconds
-from skiff.ctl.targets import at, gone, listed, of_type, parse, patched
-from skiff.ctl.words import Command
+from skiff.ctl.targets import at, list_objects, of_type, parse, patch_object, wait_for_deletion
 
 _MIRROR = "kubernetes.io/config.mirror"
 _TRY_AGAIN = 5.0
@@ -21,11 +21,11 @@ _TRY_AGAIN = 5.0
 
 async def _nodes(session: Session, names: Sequence[str], selector: str, every: bool = False) -> list[dict[str, Any]]:
     if bool(names) == bool(selector or every):
-        raise Failure("USAGE: name at least one node, or use --selector, but not both")
+        raise CommandError("USAGE: name at least one node, or use --selector, but not both")
     targets = parse(names, await session.catalog(), "", "nodes") if names else [await of_type(session, "nodes")]
     if others := [one for one in targets if one.type.group_resource != "nodes"]:
-        raise Failure(f"{others[0]} is no node")
-    return [node for target in targets for node in await listed(session, target, selector)]
+        raise CommandError(f"{others[0]} is no node")
+    return [node for target in targets for node in await list_objects(session, target, selector)]
 
 
 async def _mark(session: Session, node: dict[str, Any], closed: bool, dry_run: str) -> None:
@@ -34,7 +34,7 @@ async def _mark(session: Session, node: dict[str, Any], closed: bool, dry_run: s
         report(node, f"already {word}")
         return
     patch, how = {"spec": {"unschedulable": closed or None}}, {"dry_run": dry_run, "field_manager": "skiffctl"}
-    report(await patched(session, await at(session, node), node, patch, how), word, dry_run=dry_run)
+    report(await patch_object(session, await at(session, node), node, patch, how), word, dry_run=dry_run)
 
 
 def _declare(name: str, summary: str) -> Command:
@@ -69,11 +69,11 @@ async def drain_command(session: Session, names: tuple[str, ...], selector: str,
 
 
 async def _drain(session: Session, name: str, given: dict[str, Any], dry_run: str) -> None:
-    """Raises Failure; what is wrong with single pods is told only, since others can leave."""
-    pods = await listed(session, await of_type(session, "pods"), given["pod_selector"], f"spec.nodeName={name}")
-    leaving, ignored, problems = sorted_out(pods, given)
+    """Raises CommandError; what is wrong with single pods is told only, since others can leave."""
+    pods = await list_objects(session, await of_type(session, "pods"), given["pod_selector"], f"spec.nodeName={name}")
+    leaving, ignored, problems = filter_pods_for_drain(pods, given)
     if problems:
-        raise Failure(f'unable to drain node "{name}" due to error: ' + "; ".join(problems))
+        raise CommandError(f'unable to drain node "{name}" due to error: ' + "; ".join(problems))
     if ignored:
         session.warn("ignoring DaemonSet-managed Pods: " + ", ".join(ignored))
     removals = (_remove(session, pod, given, dry_run) for pod in leaving)
@@ -81,15 +81,17 @@ async def _drain(session: Session, name: str, given: dict[str, Any], dry_run: st
         async with asyncio.timeout(seconds(given["timeout"]) or None):
             errors = [one for one in await asyncio.gather(*removals, return_exceptions=True) if one]
     except TimeoutError:
-        raise Failure(f'unable to drain node "{name}" due to error: global timeout reached') from None
+        raise CommandError(f'unable to drain node "{name}" due to error: global timeout reached') from None
     for error in errors:
         with session.failures:
             raise error
     if not errors:
-        click.echo(f"node/{name} drained{RAN[dry_run]}")
+        click.echo(f"node/{name} drained{DRY_RUN_SUFFIXES[dry_run]}")
 
 
-def sorted_out(pods: list[dict[str, Any]], given: dict[str, Any]) -> tuple[list[dict[str, Any]], list[str], list[str]]:
+def filter_pods_for_drain(
+    pods: list[dict[str, Any]], given: dict[str, Any]
+) -> tuple[list[dict[str, Any]], list[str], list[str]]:
     """The pods to evict, the names of those that stay, and reasons not to continue."""
     leaving: list[dict[str, Any]] = []
     ignored: list[str] = []
@@ -120,7 +122,7 @@ async def _remove(session: Session, pod: dict[str, Any], given: dict[str, Any], 
     metadata = pod["metadata"]
     target = await of_type(session, "pods", metadata["namespace"], metadata["name"])
     doing, done = ("deleting", "deleted") if given["disable_eviction"] else ("evicting", "evicted")
-    click.echo(f"{doing} pod {target.namespace}/{target.name}{RAN[dry_run]}")
+    click.echo(f"{doing} pod {target.namespace}/{target.name}{DRY_RUN_SUFFIXES[dry_run]}")
     if dry_run == "client":
         return
     options: dict[str, Any] = {"gracePeriodSeconds": given["grace_period"]} if given["grace_period"] >= 0 else {}
@@ -143,7 +145,7 @@ async def _remove(session: Session, pod: dict[str, Any], given: dict[str, Any], 
             click.echo(text + error.message, err=True)
             await session.clock.sleep(_TRY_AGAIN)
     if dry_run == "none":
-        await gone(session, target, metadata["uid"])
+        await wait_for_deletion(session, target, metadata["uid"])
         click.echo(f"pod/{target.name} {done}")
 
 
@@ -154,38 +156,38 @@ async def _remove(session: Session, pod: dict[str, Any], given: dict[str, Any], 
 async def taint_command(session: Session, words: tuple[str, ...], overwrite: bool, all_: bool, **given: Any) -> None:
     """Set or remove taints of nodes."""
     if not words or words[0] not in ("node", "nodes", "no"):
-        raise Failure("only nodes have taints: write 'taint nodes NAME KEY=VALUE:EFFECT'")
+        raise CommandError("only nodes have taints: write 'taint nodes NAME KEY=VALUE:EFFECT'")
     changes = [word for word in words[1:] if "=" in word or ":" in word or word.endswith("-")]
     if not changes:
-        raise Failure("at least one taint update is required")
+        raise CommandError("at least one taint update is required")
     for node in await _nodes(session, [word for word in words[1:] if word not in changes], given["selector"], all_):
         with session.failures:
             target = await at(session, node)
             node = await session.client.get(target.path)  # in a long list, some have changed by their turn
-            taints, what = changed(node, changes, overwrite)
+            taints, what = apply_taint_changes(node, changes, overwrite)
             version = {"resourceVersion": node["metadata"]["resourceVersion"]}
             patch = {"metadata": version, "spec": {"taints": taints or None}}
-            report(await patched(session, target, node, patch, given), what, given["output"], given["dry_run"])
+            report(await patch_object(session, target, node, patch, given), what, given["output"], given["dry_run"])
 
 
-def changed(node: dict[str, Any], changes: list[str], overwrite: bool) -> tuple[list[dict[str, Any]], str]:
-    """The new taints, and the message to print. Raises Failure."""
+def apply_taint_changes(node: dict[str, Any], changes: list[str], overwrite: bool) -> tuple[list[dict[str, Any]], str]:
+    """The new taints, and the message to print. Raises CommandError."""
     taints: list[dict[str, Any]] = list((node.get("spec") or {}).get("taints") or ())
     for change in changes:
         rest, _, effect = change.removesuffix("-").partition(":")
         key, _, value = rest.partition("=")
         if effect and effect not in ("NoSchedule", "PreferNoSchedule", "NoExecute"):
-            raise Failure(f"invalid taint effect: {effect}, unsupported taint effect")
+            raise CommandError(f"invalid taint effect: {effect}, unsupported taint effect")
         same = [one for one in taints if one["key"] == key and (not effect or one["effect"] == effect)]
         taints = [one for one in taints if one not in same]
         if change.endswith("-"):
             if not same:
-                raise Failure(f'taint "{change.removesuffix("-")}" not found')
+                raise CommandError(f'taint "{change.removesuffix("-")}" not found')
             continue
         if not effect:
-            raise Failure(f"invalid taint spec: {change}")
+            raise CommandError(f"invalid taint spec: {change}")
         if same and not overwrite:
-            raise Failure(
+            raise CommandError(
                 f"node {node['metadata']['name']} already has {key} taint(s) with same effect(s) "
                 "and --overwrite is false"
             )

@@ -5,10 +5,10 @@ from pathlib import Path
 
 import click
 
-from skiff.ctl.failures import Failure
+from skiff.ctl.command_line import CommandGroup
+from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
 from skiff.ctl.session import Session
-from skiff.ctl.words import CommandGroup
 
 plugin_command = CommandGroup("plugin", help="List the plugins in $PATH.")
 
@@ -26,7 +26,7 @@ def list_command(session: Session, name_only: bool) -> None:
         file for directory in directories for file in sorted(directory.iterdir()) if file.name.startswith(PLUGINS)
     ]
     if not plugins:
-        raise Failure("unable to find any kubectl plugins in your PATH")
+        raise CommandError("unable to find any kubectl plugins in your PATH")
     click.echo("The following compatible plugins are available:\n")
     seen: dict[str, Path] = {}
     for file in plugins:
@@ -38,4 +38,4 @@ def list_command(session: Session, name_only: bool) -> None:
             (f'{file.name} overwrites existing command: "kubectl {name}"', name in COMMANDS),
         ):
             if is_so:
-                session.failures.tell(Failure(what))
+                session.failures.tell(CommandError(what))

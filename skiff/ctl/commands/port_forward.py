@@ -20,7 +20,7 @@ from kubeclient.kubeconfig import KubeConfigError
 from serving.byte_streams import Connection, dial
 from serving.http_proxy import proxy_request
 from serving.streaming.pipes import reset
-from skiff.ctl.failures import Failure
+from skiff.ctl.failures import CommandError
 from skiff.ctl.forwarded_connection import forward_connection
 from skiff.ctl.options import command, names
 from skiff.ctl.pods import pod_named
@@ -40,14 +40,14 @@ async def port_forward_command(session: Session, word: str, ports: tuple[str, ..
     """
     pod, service = await pod_named(session, word), None
     if (phase := pod["status"].get("phase")) != "Running":
-        raise Failure(f"unable to forward port because pod is not running. Current status={phase}")
+        raise CommandError(f"unable to forward port because pod is not running. Current status={phase}")
     if "/" in word and (target := (await resolve(session, [word]))[0]).type.plural == "services":
         service = await session.client.get(target.path)
     path = "/api/v1/namespaces/{namespace}/pods/{name}/portforward".format_map(pod["metadata"])
     async with contextlib.AsyncExitStack() as stack:
         for text in ports:
             local, colon, remote = text.rpartition(":")
-            usual, port = numbers(remote, pod, service)
+            usual, port = resolve_ports(remote, pod, service)
             lead = partial(_handle, session, path, port)
             server = await asyncio.start_server(lead, address.split(","), int(local or 0) if colon else usual)
             await stack.enter_async_context(server)
@@ -57,12 +57,12 @@ async def port_forward_command(session: Session, word: str, ports: tuple[str, ..
         with contextlib.suppress(StatusError):  # not all who may forward may list pods
             async for seen in versions(session, followed):
                 if seen is None or seen["metadata"]["uid"] != pod["metadata"]["uid"]:
-                    raise Failure("lost connection to pod")
+                    raise CommandError("lost connection to pod")
         await asyncio.Event().wait()
 
 
-def numbers(wanted: str, pod: Obj, service: Obj | None) -> tuple[int, int]:
-    """Resolves a port name or number to (default local port, container port). Raises `Failure`."""
+def resolve_ports(wanted: str, pod: Obj, service: Obj | None) -> tuple[int, int]:
+    """Resolves a port name or number to (default local port, container port). Raises `CommandError`."""
     usual = ""
     for one in service["spec"]["ports"] if service is not None else ():
         if wanted in (str(one["port"]), one.get("name")):
@@ -71,7 +71,7 @@ def numbers(wanted: str, pod: Obj, service: Obj | None) -> tuple[int, int]:
     ports = [one for container in pod["spec"]["containers"] for one in container.get("ports") or ()]
     wanted = next((str(one["containerPort"]) for one in ports if one.get("name") == wanted), wanted)
     if not wanted.isdecimal() or (service is not None and not usual):
-        raise Failure(f"{(service or pod)['kind']} {(service or pod)['metadata']['name']} has no port {wanted}")
+        raise CommandError(f"{(service or pod)['kind']} {(service or pod)['metadata']['name']} has no port {wanted}")
     return int(usual or wanted), int(wanted)
 
 
@@ -82,7 +82,7 @@ async def _handle(
     try:
         await forward_connection(session, path, port, (reader, writer))
         writer.close()
-    except (Failure, KubeConfigError, StatusError, OSError) as error:  # other connections go on
+    except (CommandError, KubeConfigError, StatusError, OSError) as error:  # other connections go on
         click.echo(f"error: {error}", err=True)
     finally:
         reset(writer)  # unless it was closed above: the client must not take a part for the whole
@@ -115,7 +115,7 @@ async def _answer(
     session: Session, hosts: list[str], reader: asyncio.StreamReader, writer: asyncio.StreamWriter, guard: Guard
 ) -> None:
     try:
-        method, path, headers = await asked(reader)
+        method, path, headers = await read_request_head(reader)
         host = re.sub(r":\d+$", "", headers.get(b"host", b"").decode())
         if not any(re.search(one, host) for one in hosts) or _REJECTED.search(unquote(path)):
             raise PermissionError("Forbidden")
@@ -133,7 +133,7 @@ def reject(writer: asyncio.StreamWriter, status: int, text: str) -> None:
     writer.close()
 
 
-async def asked(reader: asyncio.StreamReader) -> tuple[str, str, dict[bytes, bytes]]:
+async def read_request_head(reader: asyncio.StreamReader) -> tuple[str, str, dict[bytes, bytes]]:
     """Reads an HTTP request's method, path and headers. Allows one request per connection, so that responses of any
     length and WebSockets need no special handling.
     """

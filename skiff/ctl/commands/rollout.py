@@ -12,17 +12,25 @@ import click
 from apimachinery import timestamps
 from apimachinery.patch import merge_patch
 from kubeclient.rest import JSON_PATCH, STRATEGIC
+from skiff.ctl.command_line import CommandGroup
 from skiff.ctl.commands.label import CAUSE
-from skiff.ctl.failures import Failure
+from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
 from skiff.ctl.owners import owned
 from skiff.ctl.pods import selector_of
 from skiff.ctl.printing.columns import aligned
 from skiff.ctl.printing.formats import printer, report
 from skiff.ctl.session import Session, seconds
-from skiff.ctl.targets import ObjectTarget, chosen, current, listed, of_type, patched, versions
-from skiff.ctl.three_way import LAST_APPLIED
-from skiff.ctl.words import CommandGroup
+from skiff.ctl.targets import (
+    ObjectTarget,
+    fetch_selected,
+    list_objects,
+    of_type,
+    patch_object,
+    select_targets,
+    versions,
+)
+from skiff.ctl.three_way_merge import LAST_APPLIED
 
 _REVISION = "deployment.kubernetes.io/revision"
 #: How the annotations begin that a rollback leaves as they are.
@@ -40,12 +48,12 @@ rollout_command = CommandGroup(
 async def status(session: Session, **given: Any) -> None:
     """Show the progress of a rollout until it is done."""
     async with asyncio.timeout(seconds(given["timeout"]) or None):
-        for target in await chosen(session, given | {"list_": True}, may_be_none=True):
+        for target in await select_targets(session, given | {"list_": True}, may_be_none=True):
             last = ""
             async for obj in versions(session, target):
                 if obj is None:
                     await session.client.get(target.path)  # raises an error if it does not exist
-                    raise Failure("object has been deleted")
+                    raise CommandError("object has been deleted")
                 line, done = progress(obj, given["revision"])
                 if line != last:
                     click.echo(line)
@@ -55,28 +63,28 @@ async def status(session: Session, **given: Any) -> None:
 
 
 def progress(obj: dict[str, Any], revision: int = 0) -> tuple[str, bool]:
-    """Returns a workload's rollout status message and whether the rollout is complete. Raises `Failure`
+    """Returns a workload's rollout status message and whether the rollout is complete. Raises `CommandError`
     if it failed.
     """
     kind = obj["kind"]
     status_viewers = {"Deployment": _deployment, "DaemonSet": _daemon_set, "StatefulSet": _stateful_set}
     if kind not in status_viewers:
-        raise Failure(f"no status viewer has been implemented for {kind}")
+        raise CommandError(f"no status viewer has been implemented for {kind}")
     status = obj.get("status") or {}
     if kind == "Deployment" and revision and _annotation(obj, _REVISION) != str(revision):
-        raise Failure(f"desired revision ({revision}) is different from the running revision")
+        raise CommandError(f"desired revision ({revision}) is different from the running revision")
     if obj["metadata"]["generation"] > status.get("observedGeneration", 0):
         waiting = {"Deployment": "deployment", "DaemonSet": "daemon set", "StatefulSet": "statefulset"}[kind]
         return f"Waiting for {waiting} spec update to be observed...", False
     if kind != "Deployment" and (obj["spec"].get("updateStrategy") or {}).get("type") != "RollingUpdate":
-        raise Failure("rollout status is only available for RollingUpdate strategy type")
+        raise CommandError("rollout status is only available for RollingUpdate strategy type")
     return status_viewers[kind](obj["metadata"]["name"], obj["spec"], status)
 
 
 def _deployment(name: str, spec: dict[str, Any], status: dict[str, Any]) -> tuple[str, bool]:
     for condition in status.get("conditions") or ():
         if condition["type"] == "Progressing" and condition.get("reason") == "ProgressDeadlineExceeded":
-            raise Failure(f'deployment "{name}" exceeded its progress deadline')
+            raise CommandError(f'deployment "{name}" exceeded its progress deadline')
     wanted = spec.get("replicas", 1)
     have, updated = status.get("replicas", 0), status.get("updatedReplicas", 0)
     available = status.get("availableReplicas", 0)
@@ -125,15 +133,19 @@ class Revision:
 
 
 async def revisions(session: Session, target: ObjectTarget, obj: dict[str, Any]) -> list[Revision]:
-    """Returns a workload's rollout history, oldest first. Raises `Failure` for kinds without revisions."""
+    """Returns a workload's rollout history, oldest first. Raises `CommandError` for kinds without revisions."""
     if obj["kind"] == "Deployment":
-        sets = await listed(session, await of_type(session, "replicasets.apps", target.namespace), selector_of(obj))
+        sets = await list_objects(
+            session, await of_type(session, "replicasets.apps", target.namespace), selector_of(obj)
+        )
         found = [_of_replica_set(one, obj) for one in owned(sets, obj) if _annotation(one, _REVISION)]
     elif obj["kind"] in ("DaemonSet", "StatefulSet"):
         held = await of_type(session, "controllerrevisions.apps", target.namespace)
-        found = [_of_controller_revision(one) for one in owned(await listed(session, held, selector_of(obj)), obj)]
+        found = [
+            _of_controller_revision(one) for one in owned(await list_objects(session, held, selector_of(obj)), obj)
+        ]
     else:
-        raise Failure(f"no history viewer has been implemented for {obj['kind']}")
+        raise CommandError(f"no history viewer has been implemented for {obj['kind']}")
     return sorted(found, key=lambda one: one.number)
 
 
@@ -141,7 +153,7 @@ def _numbered(found: list[Revision], number: int) -> Revision:
     for one in found:
         if one.number == number:
             return one
-    raise Failure(f"unable to find specified revision {number} in history")
+    raise CommandError(f"unable to find specified revision {number} in history")
 
 
 def _of_replica_set(obj: dict[str, Any], deployment: dict[str, Any]) -> Revision:
@@ -167,7 +179,7 @@ def _annotation(obj: dict[str, Any], name: str) -> str:
 @click.option("--revision", type=int, default=0, help="Show the pod template of this revision.")
 async def history(session: Session, **given: Any) -> None:
     """List revisions, or show one."""
-    async for target, obj in current(session, given | {"list_": True}):
+    async for target, obj in fetch_selected(session, given | {"list_": True}):
         found = await revisions(session, target, obj)
         if not given["revision"]:
             rows = ["REVISION\tCHANGE-CAUSE", *(f"{one.number}\t{one.cause or '<none>'}" for one in found)]
@@ -186,14 +198,14 @@ async def history(session: Session, **given: Any) -> None:
 @click.option("--to-revision", type=int, default=0, help="Which revision; 0: the last one before this.")
 async def undo(session: Session, **given: Any) -> None:
     """Go back to an earlier revision."""
-    async for target, obj in current(session, given | {"list_": True}):
+    async for target, obj in fetch_selected(session, given | {"list_": True}):
         with session.failures:
             found = await revisions(session, target, obj)
             if not given["to_revision"] and len(found) < 2:
-                raise Failure(f'no rollout history found for {target.type.kind.lower()} "{target.name}"')
+                raise CommandError(f'no rollout history found for {target.type.kind.lower()} "{target.name}"')
             one = _numbered(found, given["to_revision"]) if given["to_revision"] else found[-2]
             if obj["spec"].get("paused"):
-                raise Failure(
+                raise CommandError(
                     f"you cannot rollback a paused deployment; resume it first with "
                     f"'skiffctl rollout resume {target}' and try again"
                 )
@@ -202,17 +214,19 @@ async def undo(session: Session, **given: Any) -> None:
                 what = f"skipped rollback (current template already matches revision {one.number})"
             else:
                 kind = JSON_PATCH if obj["kind"] == "Deployment" else STRATEGIC
-                obj = await patched(session, target, obj, one.patch, given, kind)
+                obj = await patch_object(session, target, obj, one.patch, given, kind)
             report(obj, what, given["output"], given["dry_run"])
 
 
 def _declare(name: str, summary: str) -> None:
     @command(name, "words files selector output manager", rollout_command, summary)
     async def run(session: Session, **given: Any) -> None:
-        async for target, obj in current(session, given | {"list_": True}):
+        async for target, obj in fetch_selected(session, given | {"list_": True}):
             with session.failures:
                 patch, done = _change(name, target, obj, session.now())
-                report(await patched(session, target, obj, patch, {"dry_run": "none", **given}), done, given["output"])
+                report(
+                    await patch_object(session, target, obj, patch, {"dry_run": "none", **given}), done, given["output"]
+                )
 
 
 def _change(name: str, target: ObjectTarget, obj: dict[str, Any], now: float) -> tuple[dict[str, Any], str]:
@@ -220,15 +234,15 @@ def _change(name: str, target: ObjectTarget, obj: dict[str, Any], now: float) ->
     is_paused = bool((obj.get("spec") or {}).get("paused"))
     if name == "restart":
         if obj["kind"] not in ("Deployment", "DaemonSet", "StatefulSet"):
-            raise Failure(f"{target} restarting is not supported")
+            raise CommandError(f"{target} restarting is not supported")
         if is_paused:
-            raise Failure(f"can't restart paused deployment (run rollout resume first): {target}")
+            raise CommandError(f"can't restart paused deployment (run rollout resume first): {target}")
         annotations = {_RESTARTED: timestamps.format(now)}
         return {"spec": {"template": {"metadata": {"annotations": annotations}}}}, "restarted"
     if obj["kind"] != "Deployment":
-        raise Failure(f"{target} {name.removesuffix('e')}ing is not supported")
+        raise CommandError(f"{target} {name.removesuffix('e')}ing is not supported")
     if is_paused == (name == "pause"):
-        raise Failure(f"{target} is {'already' if is_paused else 'not'} paused")
+        raise CommandError(f"{target} is {'already' if is_paused else 'not'} paused")
     return {"spec": {"paused": name == "pause" or None}}, f"{name}d"
 
 

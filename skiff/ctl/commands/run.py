@@ -15,14 +15,15 @@ from component_base.rng import suffix, system_rng
 from kubeclient.rest import STRATEGIC
 from skiff.ctl.commands.create import made
 from skiff.ctl.commands.expose import service_of
-from skiff.ctl.failures import Failure
+from skiff.ctl.failures import CommandError
 from skiff.ctl.manifests import documents
-from skiff.ctl.options import MAKING, command, names
+from skiff.ctl.options import CREATE_OPTIONS, command, names
 from skiff.ctl.session import Session, seconds
-from skiff.ctl.targets import ObjectTarget, gone, of_type, parse, versions
+from skiff.ctl.targets import ObjectTarget, of_type, parse, versions
+from skiff.ctl.targets import wait_for_deletion as gone
 
 
-@command("run", f"streams {MAKING}")
+@command("run", f"streams {CREATE_OPTIONS}")
 @click.argument("name")
 @click.argument("words", nargs=-1, metavar="[-- ARGUMENT…]")
 @click.option("--image", required=True, help="Image to run.")
@@ -51,9 +52,9 @@ async def run_command(session: Session, **given: Any) -> int:
     """
     attach = given["attach"] if given["attach"] is not None else given["stdin"] or given["tty"]
     if given["rm"] and not attach:
-        raise Failure("--rm should only be used for attached containers")
+        raise CommandError("--rm should only be used for attached containers")
     if given["expose"] and attach:
-        raise Failure("--expose does not go with attached containers: use skiffctl expose pod/NAME")
+        raise CommandError("--expose does not go with attached containers: use skiffctl expose pod/NAME")
     given["restart"] = given["restart"] or ("OnFailure" if given["stdin"] else "Always")
     pod = pod_of(given)
     if given["dry_run"] != "none" or not attach:
@@ -107,9 +108,9 @@ def pod_of(given: Obj) -> Obj:
 
 async def _attend(session: Session, target: ObjectTarget, given: Obj) -> int:
     """The pod's exit code; 0 if it continues to run."""
-    from skiff.ctl.commands.execute import attended  # few pods need it, and it takes a while to import
+    from skiff.ctl.commands.execute import wait_and_attach  # few pods need it, and it takes a while to import
 
-    await attended(session, target, given["name"], given, seconds(given["pod_running_timeout"]))
+    await wait_and_attach(session, target, given["name"], given, seconds(given["pod_running_timeout"]))
     if given["restart"] == "Always":
         return 0
     async for seen in versions(session, target):
@@ -158,14 +159,14 @@ async def debug_command(session: Session, words: tuple[str, ...], **given: Any) 
     dashed = len(words) - click.get_current_context().meta["skiff.dashed"]
     given |= {"words": words[dashed:], "as_command": True}
     if not given["image"] and not given["copy_to"]:
-        raise Failure("you must specify --image when not using --copy-to.")
+        raise CommandError("you must specify --image when not using --copy-to.")
     if given["copy_to"] and given["target"]:
-        raise Failure("--target is incompatible with --copy-to. Use --share-processes instead.")
+        raise CommandError("--target is incompatible with --copy-to. Use --share-processes instead.")
     catalog = await session.catalog()
     for target in parse(words[:dashed], catalog, session.namespace, "pods"):
         obj = await session.client.get(target.path)
         if obj["kind"] not in ("Pod", "Node"):
-            raise Failure(f'"{target.type.api_version}, Kind={obj["kind"]}" not supported by debug')
+            raise CommandError(f'"{target.type.api_version}, Kind={obj["kind"]}" not supported by debug')
         place, name = ObjectTarget(catalog.find("pods"), session.namespace), _name(obj, given)
         if obj["kind"] == "Pod" and not given["copy_to"]:
             container = _granted(container_of(name, given), given["profile"])
@@ -175,9 +176,9 @@ async def debug_command(session: Session, words: tuple[str, ...], **given: Any) 
             body = _copy(obj, name, given) if obj["kind"] == "Pod" else _on_node(obj, name, given)
             pod = await session.client.create(place.path, {"apiVersion": "v1", "kind": "Pod", **body})
         if name and (given["stdin"] if given["attach"] is None else given["attach"]):
-            from skiff.ctl.commands.execute import attended
+            from skiff.ctl.commands.execute import wait_and_attach
 
-            await attended(session, replace(place, name=pod["metadata"]["name"]), name, given)
+            await wait_and_attach(session, replace(place, name=pod["metadata"]["name"]), name, given)
 
 
 def _name(obj: Obj, given: Obj) -> str:
@@ -186,7 +187,7 @@ def _name(obj: Obj, given: Obj) -> str:
         return given["container"] or "debugger"
     if not given["image"]:
         if not given["set_image"]:
-            raise Failure("you must specify --image, --set-image or an existing --container.")
+            raise CommandError("you must specify --image, --set-image or an existing --container.")
         return ""
     name = f"debugger-{suffix(system_rng())}"
     if not given["quiet"]:

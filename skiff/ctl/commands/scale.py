@@ -6,11 +6,11 @@ from typing import Any
 import click
 
 from skiff.ctl.commands.create import made
-from skiff.ctl.failures import Failure
-from skiff.ctl.options import MAKING, command
+from skiff.ctl.failures import CommandError
+from skiff.ctl.options import CREATE_OPTIONS, command
 from skiff.ctl.printing.formats import report
 from skiff.ctl.session import Session, seconds
-from skiff.ctl.targets import ObjectTarget, chosen, current, patched, versions
+from skiff.ctl.targets import ObjectTarget, fetch_selected, patch_object, select_targets, versions
 
 
 @command("scale", "words files selector all output dry-run")
@@ -24,7 +24,7 @@ async def scale_command(session: Session, **given: Any) -> None:
     \b
     skiffctl scale deploy/hello --replicas=3
     """
-    for target in await chosen(session, given):
+    for target in await select_targets(session, given):
         with session.failures:
             report(await _scale(session, target, given), "scaled", given["output"], given["dry_run"])
 
@@ -32,18 +32,18 @@ async def scale_command(session: Session, **given: Any) -> None:
 async def _scale(session: Session, target: ObjectTarget, given: dict[str, Any]) -> dict[str, Any]:
     obj = target.seen or await session.client.get(target.path)
     if target.type.subresources and "scale" not in target.type.subresources:
-        raise Failure(f"cannot scale {target}: {target.type.group_resource} has no scale")
+        raise CommandError(f"cannot scale {target}: {target.type.group_resource} has no scale")
     scale = target.below("scale")
 
     async def replicas(part: str) -> int:  # custom kinds have them in fields of their choice
         return int(((await session.client.get(scale.path)).get(part) or {}).get("replicas", 0))
 
     if given["current_replicas"] >= 0 and (now := await replicas("spec")) != given["current_replicas"]:
-        raise Failure(f"Expected replicas to be {given['current_replicas']}, was {now}")
+        raise CommandError(f"Expected replicas to be {given['current_replicas']}, was {now}")
     patch: dict[str, Any] = {"spec": {"replicas": given["replicas"]}}
     if given["resource_version"]:
         patch["metadata"] = {"resourceVersion": given["resource_version"]}
-    scaled = await patched(session, scale, obj, patch, given)
+    scaled = await patch_object(session, scale, obj, patch, given)
     if (limit := seconds(given["timeout"])) and given["dry_run"] == "none":
         async with asyncio.timeout(limit):
             async for seen in versions(session, target):
@@ -52,7 +52,7 @@ async def _scale(session: Session, target: ObjectTarget, given: dict[str, Any]) 
     return scaled if given["dry_run"] == "client" else await session.client.find(target.path) or obj
 
 
-@command("autoscale", f"words files {MAKING}")
+@command("autoscale", f"words files {CREATE_OPTIONS}")
 @click.option("--min", "fewest", type=int, default=-1, help="The fewest pods; 1 by default.")
 @click.option("--max", "most", type=click.IntRange(1), required=True, help="The most pods.")
 @click.option("--cpu", default="", help="What each pod is to use: 80% of its request, or an amount such as 500m.")
@@ -67,7 +67,7 @@ async def autoscale_command(session: Session, **given: Any) -> None:
     """
     if given["cpu_percent"] > 0 and not given["cpu"]:
         given["cpu"] = f"{given['cpu_percent']}%"
-    async for _, workload in current(session, given | {"local": given["filename"]}):
+    async for _, workload in fetch_selected(session, given | {"local": given["filename"]}):
         await made(session, autoscaler_for(workload, given), given, "autoscaled")
 
 

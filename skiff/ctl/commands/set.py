@@ -12,13 +12,13 @@ from apimachinery import Obj
 from apimachinery.patch import merge_patch
 from component_base.flags import parse_mapping
 from kubeclient.rest import STRATEGIC
+from skiff.ctl.command_line import CommandGroup
 from skiff.ctl.commands.create import subjects_of, with_subjects
-from skiff.ctl.failures import Failure
+from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
 from skiff.ctl.printing.formats import report
 from skiff.ctl.session import Session
-from skiff.ctl.targets import current, patched
-from skiff.ctl.words import CommandGroup
+from skiff.ctl.targets import fetch_selected, patch_object
 
 set_command = CommandGroup("set", help="Set fields that often change.")
 _PLACES = {"Pod": ("spec",), "CronJob": ("spec", "jobTemplate", "spec", "template", "spec")}
@@ -28,12 +28,12 @@ _CONTAINERS = click.option("-c", "--containers", default="*", help="Which contai
 
 
 def containers_of(obj: Obj, pattern: str = "*") -> list[tuple[str, Obj]]:
-    """Each container whose name fits, with the name of its list. Raises Failure for objects without containers."""
+    """Each container whose name fits, with the name of its list. Raises CommandError for objects without containers."""
     spec: Any = obj
     for key in _PLACES.get(obj["kind"], _TEMPLATE):
         spec = (spec or {}).get(key)
     if not spec:
-        raise Failure(f"{obj['kind']} {obj['metadata']['name']} has no pod template")
+        raise CommandError(f"{obj['kind']} {obj['metadata']['name']} has no pod template")
     every = [(kind, one) for kind in ("initContainers", "containers") for one in spec.get(kind) or ()]
     return [(kind, one) for kind, one in every if fnmatchcase(one["name"], pattern)]
 
@@ -55,10 +55,10 @@ def _containers(obj: Obj, change: Callable[[Obj], Obj], pattern: str = "*") -> O
 
 
 async def _change(session: Session, given: Obj, what: str, patch_for: Callable[[Obj], Obj]) -> None:
-    async for target, obj in current(session, given):
+    async for target, obj in fetch_selected(session, given):
         with session.failures:
             if patch := patch_for(obj):
-                after = await patched(session, target, obj, patch, given, STRATEGIC)
+                after = await patch_object(session, target, obj, patch, given, STRATEGIC)
                 report(after, f"{what} updated", given["output"], given["dry_run"])
 
 
@@ -68,12 +68,12 @@ async def image(session: Session, words: tuple[str, ...], **given: Any) -> None:
     """Set images: CONTAINER=IMAGE, or *=IMAGE for all."""
     wanted = dict(word.split("=", 1) for word in words if "=" in word)
     if not wanted:
-        raise Failure("at least one image update is required")
+        raise CommandError("at least one image update is required")
     given["words"] = [word for word in words if "=" not in word]
 
     def patch_for(obj: Obj) -> Obj:
         for name in wanted.keys() - {"*", *(one["name"] for _, one in containers_of(obj))}:
-            raise Failure(f'unable to find container named "{name}"')
+            raise CommandError(f'unable to find container named "{name}"')
 
         return _containers(obj, lambda one: {"image": wanted.get(one["name"], wanted.get("*", one["image"]))})
 
@@ -88,11 +88,11 @@ async def resources(session: Session, containers: str, **given: Any) -> None:
     """Set what containers request, and their limits."""
     wanted = {key: parse_mapping(given[key]) for key in ("limits", "requests") if given[key]}
     if not wanted:
-        raise Failure("you must specify an update to requests or limits (in the form of --requests/--limits)")
+        raise CommandError("you must specify an update to requests or limits (in the form of --requests/--limits)")
 
     def patch_for(obj: Obj) -> Obj:
         if not containers_of(obj, containers):
-            raise Failure(f"unable to find container named {containers}")
+            raise CommandError(f"unable to find container named {containers}")
         return _containers(obj, lambda _: {"resources": wanted}, containers)
 
     await _change(session, given, "resource requirements", patch_for)
@@ -104,7 +104,7 @@ async def serviceaccount(session: Session, words: tuple[str, ...], **given: Any)
     """Set the service account of pods."""
     *given["words"], account = words or ("",)
     if not account:
-        raise Failure("serviceaccount is required")
+        raise CommandError("serviceaccount is required")
     await _change(session, given, "serviceaccount", lambda obj: _pod(obj, {"serviceAccountName": account}))
 
 
@@ -118,7 +118,7 @@ async def selector(session: Session, words: tuple[str, ...], resource_version: s
 
     def patch_for(obj: Obj) -> Obj:
         if obj["kind"] != "Service":
-            raise Failure("setting a selector is only supported for Services")
+            raise CommandError("setting a selector is only supported for Services")
         gone = dict.fromkeys(obj["spec"].get("selector") or {})
         version = {"metadata": {"resourceVersion": resource_version}} if resource_version else {}
         return {"spec": {"selector": gone | wanted}} | version
@@ -132,11 +132,11 @@ async def subject(session: Session, **given: Any) -> None:
     """Add users, groups or service accounts to role bindings."""
     wanted = subjects_of(session, given)
     if not wanted:
-        raise Failure("you must specify at least one value of user, group or serviceaccount")
+        raise CommandError("you must specify at least one value of user, group or serviceaccount")
 
     def patch_for(obj: Obj) -> Obj:
         if "roleRef" not in obj:
-            raise Failure("setting subjects is only supported for RoleBinding/ClusterRoleBinding")
+            raise CommandError("setting subjects is only supported for RoleBinding/ClusterRoleBinding")
         have = obj.get("subjects") or []
         new = [one for one in wanted if one not in have]
         return {"subjects": have + new} if new else {}
@@ -167,13 +167,13 @@ async def env(session: Session, words: tuple[str, ...], list_: bool, containers:
     entries += [_gone(name[:-1]) for name, equals, _ in pairs if not equals]
     wanted = {entry["name"]: entry for entry in entries}
     if not entries and not list_:
-        raise Failure("at least one environment variable must be provided")
+        raise CommandError("at least one environment variable must be provided")
 
     def change(one: Obj) -> Obj:
         have = {entry["name"]: entry for entry in one.get("env") or ()}
         known = [name for name in have.keys() & wanted.keys() if wanted[name] not in (have[name], _gone(name))]
         if known and not given["overwrite"]:
-            raise Failure(f"{', '.join(sorted(known))} already has a value, and --overwrite is false")
+            raise CommandError(f"{', '.join(sorted(known))} already has a value, and --overwrite is false")
         new = [
             dict.fromkeys(have.get(name, ())) | entry  # a value takes the place of a reference
             for name, entry in (have | wanted).items()
@@ -185,7 +185,7 @@ async def env(session: Session, words: tuple[str, ...], list_: bool, containers:
     if not list_:
         await _change(session, given, "env", lambda obj: _containers(obj, change, containers))
         return
-    async for target, obj in current(session, given):
+    async for target, obj in fetch_selected(session, given):
         for _, one in containers_of(obj, containers):
             click.echo(f"# {obj['kind']} {target.name}, container {one['name']}")
             for entry in one.get("env") or ():
@@ -203,7 +203,7 @@ async def _from(session: Session, source: str, keys: list[str]) -> list[Obj]:
     type_ = (await session.catalog()).find(kind)
     key_of = {"ConfigMap": "configMapKeyRef", "Secret": "secretKeyRef"}.get(type_.kind)
     if key_of is None:
-        raise Failure(f"unsupported resource specified in --from: {kind}")
+        raise CommandError(f"unsupported resource specified in --from: {kind}")
     data = (await session.client.get(type_.path(session.namespace, name))).get("data") or {}
     chosen = sorted(key for key in data if key in keys or keys == [""])
     names = {key: "".join(c if c.isalnum() else "_" for c in key).upper() for key in chosen}

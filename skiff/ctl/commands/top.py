@@ -6,12 +6,12 @@ import click
 
 from apimachinery.errors import StatusError
 from apimachinery.quantity import Quantity
-from skiff.ctl.failures import Failure
+from skiff.ctl.command_line import CommandGroup
+from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
 from skiff.ctl.printing.columns import show
 from skiff.ctl.session import Session
-from skiff.ctl.targets import listed, of_type
-from skiff.ctl.words import CommandGroup
+from skiff.ctl.targets import list_objects, of_type
 
 top_command = CommandGroup("top", help="Show the use of CPU and memory.")
 _ORDER = click.option("--sort-by", "order", type=click.Choice(["", "cpu", "memory"]), default="", help="Most first.")
@@ -23,7 +23,7 @@ async def _measured(session: Session, path: str, selector: str, order: str) -> l
         response = await session.client.get(path, {"labelSelector": selector} if selector else None)
     except StatusError as error:
         if error.code == 503 or (error.code == 404 and not (error.details or {}).get("name")):
-            raise Failure("Metrics API not available") from None
+            raise CommandError("Metrics API not available") from None
         raise
     found: list[dict[str, Any]] = response.get("items", [response])
     if order:
@@ -66,7 +66,7 @@ async def pods(
 async def nodes(session: Session, name: str, selector: str, no_headers: bool, order: str) -> None:
     """Show the usage of nodes."""
     found = await _measured(session, f"{_BASE}/nodes{'/' + name if name else ''}", selector, order)
-    asked = await listed(session, await of_type(session, "nodes", name=name), selector)
+    asked = await list_objects(session, await of_type(session, "nodes", name=name), selector)
     rooms = {one["metadata"]["name"]: one["status"].get("allocatable", {}) for one in asked}
     rows = [] if no_headers else [["NAME", "CPU(cores)", "CPU(%)", "MEMORY(bytes)", "MEMORY(%)"]]
     for node in found:

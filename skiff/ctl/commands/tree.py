@@ -10,12 +10,12 @@ import click
 from apimachinery import Obj
 from apimachinery.errors import StatusError
 from kinds.parts import ages
-from kubeclient.catalog import UnknownResource
+from kubeclient.rest_mapper import UnknownResourceError
 from skiff.ctl.options import command
 from skiff.ctl.owners import controller_of
 from skiff.ctl.printing.columns import show
 from skiff.ctl.session import Session
-from skiff.ctl.targets import known, listed, resolve
+from skiff.ctl.targets import list_if_allowed, list_objects, resolve
 
 #: What objects of built-in kinds own.
 _USUAL = ("replicasets", "pods", "jobs", "controllerrevisions", "endpointslices", "persistentvolumeclaims")
@@ -33,7 +33,9 @@ async def tree_command(session: Session, words: tuple[str, ...], every: bool) ->
     \b
     skiffctl tree deploy/hello
     """
-    asked = {one["metadata"]["uid"]: one for at in await resolve(session, words) for one in await listed(session, at)}
+    asked = {
+        one["metadata"]["uid"]: one for at in await resolve(session, words) for one in await list_objects(session, at)
+    }
     read, below = dict(asked), dict[tuple[str, bool], Children]()
     tops = [(await _top(session, one, read), one["metadata"].get("namespace", "")) for one in asked.values()]
     for top, place in {(top["metadata"]["uid"], place): (top, place) for top, place in tops}.values():
@@ -47,7 +49,7 @@ async def tree_command(session: Session, words: tuple[str, ...], every: bool) ->
 async def _top(session: Session, obj: Obj, read: dict[str, Obj]) -> Obj:
     """The topmost owner that can be read. `read` keeps the owners by uid, for later calls."""
     catalog, passed = await session.catalog(), set()
-    with suppress(StatusError, UnknownResource):
+    with suppress(StatusError, UnknownResourceError):
         while (owner := controller_of(obj)) and (uid := owner["uid"]) not in passed:  # owners may form a circle
             passed.add(uid)
             type_, place = catalog.of_kind(owner["apiVersion"], owner["kind"]), obj["metadata"].get("namespace", "")
@@ -65,7 +67,7 @@ async def _below(session: Session, namespace: str, every: bool) -> Children:
     ]
     children: Children = {}
     for some in (types[start : start + 8] for start in range(0, len(types), 8)):
-        for objects in await asyncio.gather(*(known(session, one.group_resource, namespace) for one in some)):
+        for objects in await asyncio.gather(*(list_if_allowed(session, one.group_resource, namespace) for one in some)):
             for obj in objects or ():  # None: reading it is forbidden, or its server is down
                 for owner in obj["metadata"].get("ownerReferences") or ():
                     children.setdefault(owner["uid"], {})[obj["metadata"]["uid"]] = obj

@@ -9,15 +9,15 @@ import click
 
 from apimachinery import Obj
 from apimachinery.jsonpath import find
-from skiff.ctl.failures import Failure
+from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
 from skiff.ctl.printing.formats import report
 from skiff.ctl.printing.template import path_of, shown
 from skiff.ctl.session import Session, seconds
-from skiff.ctl.targets import ObjectTarget, chosen, gone, versions
+from skiff.ctl.targets import ObjectTarget, select_targets, versions, wait_for_deletion
 from skiff.testing.cluster import is_met
 
-Judge = Callable[[dict[str, Any]], bool]
+Predicate = Callable[[dict[str, Any]], bool]
 _WEEK, _PAUSE = 7 * 24 * 3600.0, 0.5
 
 
@@ -38,11 +38,11 @@ async def wait_command(session: Session, wishes: tuple[str, ...], timeout: str, 
     skiffctl wait pod/x --for=delete
     skiffctl wait pod/x --for=jsonpath='{.status.phase}'=Running
     """
-    judges = [None if wish.lower() == "delete" else judge_of(wish) for wish in wishes]
+    judges = [None if wish.lower() == "delete" else parse_condition(wish) for wish in wishes]
     limit, creates = seconds(timeout), "create" in map(str.lower, wishes)
     end = asyncio.get_running_loop().time() + (_WEEK if limit < 0 else limit) if limit else None
     async with asyncio.timeout_at(end):
-        while not (targets := await chosen(session, given, may_be_none=creates or None in judges)) and creates:
+        while not (targets := await select_targets(session, given, may_be_none=creates or None in judges)) and creates:
             if end is None:
                 raise TimeoutError
             await session.clock.sleep(_PAUSE)
@@ -57,10 +57,12 @@ async def wait_command(session: Session, wishes: tuple[str, ...], timeout: str, 
                     if obj := target.seen if is_done else await _until(session, target, judge, end is not None):
                         report(obj, "condition met", given["output"])
         except TimeoutError:
-            session.failures.tell(Failure(f"timed out waiting for the condition on {target.type.plural}/{target.name}"))
+            session.failures.tell(
+                CommandError(f"timed out waiting for the condition on {target.type.plural}/{target.name}")
+            )
 
 
-async def _until(session: Session, target: ObjectTarget, judge: Judge | None, is_patient: bool) -> Obj | None:
+async def _until(session: Session, target: ObjectTarget, judge: Predicate | None, is_patient: bool) -> Obj | None:
     """Waits for a condition, or for deletion if it is None. If waiting is not allowed and the condition is unmet,
     raises TimeoutError at once.
     """
@@ -68,19 +70,19 @@ async def _until(session: Session, target: ObjectTarget, judge: Judge | None, is
         if (obj := await session.client.find(target.path)) is not None:
             if not is_patient:
                 raise TimeoutError
-            await gone(session, target, obj["metadata"]["uid"])
+            await wait_for_deletion(session, target, obj["metadata"]["uid"])
         return obj
     async for found in versions(session, target):
         if found is not None and judge(found):
             return found
         if not is_patient:
             raise TimeoutError
-    raise Failure(f"{target} cannot be watched")
+    raise CommandError(f"{target} cannot be watched")
 
 
-def judge_of(wish: str) -> Judge:
-    """Parses a --for value into a predicate on objects. Raises `Failure` for an invalid condition, ValueError for an
-    invalid JSONPath.
+def parse_condition(wish: str) -> Predicate:
+    """Parses a --for value into a predicate on objects. Raises `CommandError` for an invalid condition, ValueError for
+    an invalid JSONPath.
     """
     kind, _, rest = wish.partition("=")
     if wish.lower() == "create":
@@ -92,9 +94,9 @@ def judge_of(wish: str) -> Judge:
         # `{.status.phase}=Running`, also without braces or value; filters have ==
         text, *wanted = re.split("(?<!=)=(?!=)", rest)
         if not text or len(wanted) > 1:
-            raise Failure(f"write it like jsonpath='{{.status.readyReplicas}}'=3 or without =3, not {rest}")
+            raise CommandError(f"write it like jsonpath='{{.status.readyReplicas}}'=3 or without =3, not {rest}")
         path = path_of(text.removeprefix("{").removesuffix("}"))
         if not wanted:
             return lambda obj: bool(find(path, obj))
         return lambda obj: [shown(one) for one in find(path, obj)] == [wanted[0].strip("'\"")]
-    raise Failure(f'unrecognized condition: "{wish}"')
+    raise CommandError(f'unrecognized condition: "{wish}"')

@@ -9,19 +9,19 @@ import click
 from apimachinery import Obj
 from apimachinery.errors import StatusError
 from apimachinery.jsonpath import find
-from kubeclient.catalog import UnknownResource
+from kubeclient.rest_mapper import UnknownResourceError
 from skiff.ctl import causes
-from skiff.ctl.describe.pieces import last_seen
-from skiff.ctl.failures import Failure
+from skiff.ctl.describe.sections import last_seen
+from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
 from skiff.ctl.owners import owned
 from skiff.ctl.pods import selector_of
 from skiff.ctl.printing.formats import name_of
 from skiff.ctl.session import Session
-from skiff.ctl.targets import events_of, known, listed, parse
+from skiff.ctl.targets import events_of, list_if_allowed, list_objects, parse
 
 #: Who takes longer to answer listens, at least.
-_PATIENCE = 3.0
+_PROBE_TIMEOUT_SECONDS = 3.0
 
 
 @command("why", "words")
@@ -34,15 +34,15 @@ async def why_command(session: Session, words: tuple[str, ...]) -> None:
     skiffctl why deploy/hello      or a service, an ingress, a claim, a job, a node, …
     """
     targets = parse(words or ["pods"], await session.catalog(), session.namespace, "pods" if len(words) == 1 else "")
-    if not (objects := [obj for target in targets for obj in await listed(session, target)]):
-        raise Failure(f"there are no pods in {session.namespace}: name an object, such as deploy/hello")
-    search, well = Search(session), list[str]()
+    if not (objects := [obj for target in targets for obj in await list_objects(session, target)]):
+        raise CommandError(f"there are no pods in {session.namespace}: name an object, such as deploy/hello")
+    search, well = Diagnoser(session), list[str]()
     for obj in objects:
         search.seen.clear()
         try:
             await search.look(obj)
             well += [name_of(obj), *search.seen]
-        except Trouble as found:
+        except ProblemFoundError as found:
             sentence, said = found.args
             if session.flags.namespace and obj["metadata"].get("namespace"):
                 sentence = sentence.replace("skiffctl", f"skiffctl -n {session.namespace}")
@@ -51,11 +51,11 @@ async def why_command(session: Session, words: tuple[str, ...]) -> None:
         click.echo(f"No trouble found; looked at {', '.join(dict.fromkeys(well))}")
 
 
-class Trouble(Exception):
+class ProblemFoundError(Exception):
     """A diagnosed problem. Its arguments are the explanation and the component's original message."""
 
 
-class Search:
+class Diagnoser:
     """Finds why an object is unhealthy. Reads lazily, caches responses, and skips what the user may not read."""
 
     def __init__(self, session: Session) -> None:
@@ -66,13 +66,13 @@ class Search:
         self._taken: causes.Amounts | None = None
 
     async def look(self, obj: Obj) -> None:
-        """Checks an object and its dependencies. Raises `Trouble` at the first problem."""
+        """Checks an object and its dependencies. Raises `ProblemFoundError` at the first problem."""
         kind, metadata, spec, status = obj["kind"], obj["metadata"], obj.get("spec") or {}, obj.get("status") or {}
         place, name = metadata.get("namespace", ""), f"{kind.lower()}/{metadata['name']}"
         about = {"it": name, "owner": name, "node": spec.get("nodeName", "") if kind == "Pod" else ""}
         if metadata.get("deletionTimestamp"):
             found = [f"finalizer {one}" for one in metadata.get("finalizers") or ()]
-            found += [f"is deleted on {about['node']}"] if about["node"] else causes.complaints(obj)
+            found += [f"is deleted on {about['node']}"] if about["node"] else causes.status_problems(obj)
             return await self._tell(min(found, key=causes.rank, default=""), about, place)
         if about["node"]:
             return await self._pod(obj)
@@ -85,8 +85,10 @@ class Search:
             there = await self._read(type_, place, other)
             await self._tell(f'{type_} "{other}" not found' if there == [] else "", about, place)
             if there and type_ == "services":
-                await self._tell(causes.unserved(obj, there[0]), about, place)
-            is_refused = type_ == "gateways" and causes.complaints(obj)  # the Gateway's own trouble comes after that
+                await self._tell(causes.missing_service_port(obj, there[0]), about, place)
+            is_refused = type_ == "gateways" and causes.status_problems(
+                obj
+            )  # the Gateway's own trouble comes after that
             if there and type_ in ("gateways", "services", "persistentvolumeclaims") and not is_refused:
                 await self.look(there[0])
         if kind == "Pod":
@@ -98,7 +100,7 @@ class Search:
         elif spec.get("selector") and (kind == "Service" or "template" in spec):
             children = await self._read("pods", place, labels=selector_of(obj)) or []
         if kind == "Service":  # it answers as long as one of them is well
-            children = [one for one in children if not causes.troubles(one, (), self._session.now())] or children
+            children = [one for one in children if not causes.pod_problems(one, (), self._session.now())] or children
         # A pod that has failed may have its successor already.
         for child in sorted(children, key=lambda one: one["status"].get("phase") == "Failed"):
             if not child["metadata"].get("deletionTimestamp"):
@@ -106,7 +108,7 @@ class Search:
         if kind == "Service":
             return await self._service(obj, children, about)
         wanted = spec.get("replicas", status.get("desiredNumberScheduled", 1))
-        found = causes.complaints(obj)  # also with enough pods: they may all be of the old version
+        found = causes.status_problems(obj)  # also with enough pods: they may all be of the old version
         if not (found or status.get("conditions") or (children and len(children) >= wanted)):
             found = [f"{one['reason']}: {one['message']}" for one in await self._events(obj)]
         return await self._tell(min(found, key=causes.rank, default=""), about, place)
@@ -114,9 +116,9 @@ class Search:
     async def _pod(self, pod: Obj) -> None:
         """A pod that has a node."""
         place, now = pod["metadata"]["namespace"], self._session.now()
-        if not causes.troubles(pod, (), now):
+        if not causes.pod_problems(pod, (), now):
             return
-        found = causes.troubles(pod, await self._events(pod), now)
+        found = causes.pod_problems(pod, await self._events(pod), now)
         words, container = min(found, key=lambda one: causes.rank(one[0]))
         about = causes.about(pod, container)
         if causes.LOST in words and (nodes := await self._read("nodes", "", about["node"])):
@@ -144,7 +146,7 @@ class Search:
             nodes = await self._read("nodes")
             if nodes and "Insufficient" in words and self._taken is None:
                 self._taken = causes.requested(await self._read("pods") or ())
-            words = causes.unplaced(pod, words, nodes, self._taken or {}) if nodes else words
+            words = causes.unschedulable_reason(pod, words, nodes, self._taken or {}) if nodes else words
         await self._tell(words, causes.about(pod), pod["metadata"]["namespace"])
 
     async def _service(self, service: Obj, chosen: list[Obj], about: dict[str, str]) -> None:
@@ -156,13 +158,13 @@ class Search:
             return await self._tell("no endpoints" if is_empty else "", about, place)
         if (pods := chosen or await self._read("pods", place)) is not None:
             words = "" if chosen else "no pod has all labels that the Service selects"
-            await self._tell(causes.unreached(service, pods) or words, about, place)
+            await self._tell(causes.selector_mismatch(service, pods) or words, about, place)
         # Played pods of other images listen only where a test says so.
         is_known = "solo://" not in str(chosen) or "skiff.local/" in str(chosen)
         for port in find(".spec.ports[?(@.protocol=='TCP')].port", service) if is_known else ():
             path = f"/api/v1/namespaces/{place}/services/{name}:{port}/proxy/"
             try:
-                async with asyncio.timeout(_PATIENCE):
+                async with asyncio.timeout(_PROBE_TIMEOUT_SECONDS):
                     await self._session.client.get_bytes(path)
                 self.seen.append(f"port {port}, which answers")
             except (StatusError, TimeoutError) as error:
@@ -178,20 +180,20 @@ class Search:
     async def _read(self, word: str, place: str = "", name: str = "", labels: str = "") -> list[Obj] | None:
         """Empty if there are none; None if this user may not read them."""
         if (question := (word, place, name, labels)) not in self._known:
-            self._known[question] = await known(self._session, *question)
+            self._known[question] = await list_if_allowed(self._session, *question)
         found = self._known[question]
         self.seen.append(f"{word} ({'which you may not read' if found is None else name or len(found)})")
         return found
 
     async def _tell(self, words: str, about: dict[str, str], place: str) -> None:
-        """Raises Trouble unless `words` are empty. Names a similar object if one is missing."""
+        """Raises ProblemFoundError unless `words` are empty. Names a similar object if one is missing."""
         if not words:
             return
         if missing := re.search(r'([\w.]+) "([^"]+)" (is )?not found', words):
-            with contextlib.suppress(UnknownResource):
+            with contextlib.suppress(UnknownResourceError):
                 type_ = (await self._session.catalog()).find(missing[1])
                 names = [one["metadata"]["name"] for one in await self._read(type_.group_resource, place) or ()]
-                about |= {"type": type_.kind, "near": causes.near(missing[2], names)}
+                about |= {"type": type_.kind, "near": causes.suggest_names(missing[2], names)}
         # Our own findings begin in lower case.
         said = f"{about['it']}: {words}" if re.match(r"[A-Z]\w+: \S|\d+/\d+", words) else ""
-        raise Trouble(causes.sentence(words, about), said)
+        raise ProblemFoundError(causes.sentence(words, about), said)

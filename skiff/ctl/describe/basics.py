@@ -5,12 +5,12 @@ from collections.abc import Mapping
 from typing import Any
 
 from apimachinery import Obj
-from skiff.ctl.describe.pieces import NONE, Around, events, fields, head, pairs, title_of, words
+from skiff.ctl.describe.sections import NONE, RelatedObjects, events, fields, head, pairs, title_of, words
 
 _TOKEN = "kubernetes.io/service-account-token"
 
 
-def service(obj: Obj, around: Around) -> list[str]:
+def service(obj: Obj, around: RelatedObjects) -> list[str]:
     spec = obj["spec"]
     lines = head(obj) + pairs("Selector:", spec.get("selector"))
     lines.append(f"Type:\t{spec.get('type', 'ClusterIP')}")
@@ -46,7 +46,7 @@ def _endpoints(port: Mapping[str, Any], slices: list[Obj]) -> str:
     return f"{shown} + {len(found) - 3} more..." if len(found) > 3 else shown
 
 
-def namespace(obj: Obj, around: Around) -> list[str]:
+def namespace(obj: Obj, around: RelatedObjects) -> list[str]:
     lines = head(obj, namespaced=False)
     lines += [f"Status:\t{(obj.get('status') or {}).get('phase', '')}", ""]
     lines.append("Resource Quotas" if around.quotas else "No resource quota.")
@@ -70,7 +70,7 @@ def namespace(obj: Obj, around: Around) -> list[str]:
     return lines
 
 
-def secret(obj: Obj, around: Around) -> list[str]:
+def secret(obj: Obj, around: RelatedObjects) -> list[str]:
     """Describes a Secret by the sizes of its values. Like kubectl, it prints ServiceAccount tokens in full."""
     lines = [*head(obj), "", f"Type:\t{obj.get('type', 'Opaque')}", "", "Data", "===="]
     data = obj.get("data") or {}
@@ -81,7 +81,7 @@ def secret(obj: Obj, around: Around) -> list[str]:
     return lines
 
 
-def config_map(obj: Obj, around: Around) -> list[str]:
+def config_map(obj: Obj, around: RelatedObjects) -> list[str]:
     lines = [*head(obj), "", "Data", "===="]
     data = obj.get("data") or {}
     for key in sorted(data):
@@ -95,7 +95,7 @@ def config_map(obj: Obj, around: Around) -> list[str]:
 _HIDDEN = frozenset({"managedFields", "name", "namespace", "labels", "annotations"})
 
 
-def generic(obj: Obj, around: Around) -> list[str]:
+def generic(obj: Obj, around: RelatedObjects) -> list[str]:
     """All fields as an outline, as kubectl does for unknown types."""
     shown = {**obj, "metadata": {key: value for key, value in obj["metadata"].items() if key not in _HIDDEN}}
     return head(obj) + _outline(shown, "") + events(around.events, around.now)

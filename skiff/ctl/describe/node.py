@@ -4,7 +4,7 @@ from apimachinery import Obj
 from apimachinery.quantity import ZERO, Quantity
 from kinds.parts import ages
 from kinds.podspec import resources
-from skiff.ctl.describe.pieces import NONE, Around, column, conditions, events, fields, head, time, title_of
+from skiff.ctl.describe.sections import NONE, RelatedObjects, column, conditions, events, fields, head, time, title_of
 
 _ROLE = "node-role.kubernetes.io/"
 _FIELDS = ("Status", "LastHeartbeatTime", "LastTransitionTime", "Reason", "Message")
@@ -12,7 +12,7 @@ _INFO = ("machineID", "systemUUID", "bootID", "kernelVersion", "osImage", "opera
 _VERSIONS = ("containerRuntimeVersion", "kubeletVersion")
 
 
-def lines(obj: Obj, around: Around) -> list[str]:
+def lines(obj: Obj, around: RelatedObjects) -> list[str]:
     metadata, spec, status = obj["metadata"], obj.get("spec") or {}, obj.get("status") or {}
     roles = [key.removeprefix(_ROLE) for key in sorted(metadata.get("labels") or {}) if key.startswith(_ROLE)]
     top = head(obj, namespaced=False)

@@ -2,11 +2,11 @@
 
 from apimachinery import Obj
 from kinds.podspec.resources import qos_class
-from skiff.ctl.describe.pieces import NONE, Around, events, fields, notes, owner, pairs, time, words
+from skiff.ctl.describe.sections import NONE, RelatedObjects, events, fields, notes, owner, pairs, time, words
 from skiff.ctl.describe.template import containers, tolerations, volumes
 
 
-def lines(pod: Obj, around: Around) -> list[str]:
+def lines(pod: Obj, around: RelatedObjects) -> list[str]:
     metadata, spec, status = pod["metadata"], pod["spec"], pod.get("status") or {}
     host = f"/{status['hostIP']}" if status.get("hostIP") else "/"
     found = [f"Name:\t{metadata['name']}", f"Namespace:\t{metadata['namespace']}"]

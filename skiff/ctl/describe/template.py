@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from apimachinery import Obj
-from skiff.ctl.describe.pieces import NONE, amounts, column, fields, pairs, time, words
+from skiff.ctl.describe.sections import NONE, amounts, column, fields, pairs, time, words
 
 
 def template_lines(template: Obj) -> list[str]:

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from apimachinery import Obj
-from skiff.ctl.describe.pieces import NONE, Around, conditions, events, head, owner, time
+from skiff.ctl.describe.sections import NONE, RelatedObjects, conditions, events, head, owner, time
 from skiff.ctl.describe.template import template_lines
 from skiff.ctl.owners import owned
 from skiff.ctl.pods import selector_of
@@ -18,7 +18,7 @@ _SCHEDULED = (
 )
 
 
-def workload(obj: Obj, around: Around) -> list[str]:
+def workload(obj: Obj, around: RelatedObjects) -> list[str]:
     kind, metadata, spec, status = obj["kind"], obj["metadata"], obj["spec"], obj.get("status") or {}
     lines = head(obj)
     lines.insert(len(lines) if kind == "Deployment" else 2, f"Selector:\t{selector_of(obj)}")

@@ -6,7 +6,7 @@ from typing import Any
 
 import click
 
-from skiff.ctl.failures import Failure
+from skiff.ctl.failures import CommandError
 
 FORMATS = "json|yaml|kyaml|name|wide|" + "|".join(
     f"{one}=…|{one}-file=…" for one in ("jsonpath", "go-template", "custom-columns")
@@ -14,11 +14,11 @@ FORMATS = "json|yaml|kyaml|name|wide|" + "|".join(
 #: Bytes, since they are for programs: `skiff.pipes` changes control characters in text.
 Printer = Callable[[dict[str, Any]], bytes]
 #: What is said about a change besides, by the value of --dry-run.
-RAN = {"none": "", "client": " (dry run)", "server": " (server dry run)"}
+DRY_RUN_SUFFIXES = {"none": "", "client": " (dry run)", "server": " (server dry run)"}
 
 
 def printer(output: str) -> Printer | None:
-    """The function that prints an object or a list; None if `output` asks for a table. Raises Failure."""
+    """The function that prints an object or a list; None if `output` asks for a table. Raises CommandError."""
     from skiff.ctl.printing import documents
 
     name, _, rest = output.partition("=")
@@ -38,14 +38,14 @@ def printer(output: str) -> Printer | None:
     language = name.removesuffix("-as-json").removesuffix("file").rstrip("-")
     kind = {"jsonpath": "jsonpath", "go-template": "template", "template": "template"}.get(language)
     if kind is None:
-        raise Failure(
+        raise CommandError(
             f'unable to match a printer suitable for the output format "{output}", allowed formats are: {FORMATS}'
         )
     if not rest:
-        raise Failure("template format specified but no template given")
+        raise CommandError("template format specified but no template given")
     from apimachinery.jsonpath import find
     from skiff.ctl.printing.go_template import GoTemplate
-    from skiff.ctl.printing.template import Template, path_of
+    from skiff.ctl.printing.template import JSONPathTemplate, path_of
 
     try:
         if name == "jsonpath-as-json":
@@ -54,9 +54,9 @@ def printer(output: str) -> Printer | None:
         # It is kept, since the file may be a pipe.
         text = asked[output] = asked.get(output) or (Path(rest).read_text() if name.endswith("file") else rest)
         is_strict = asked.get("allow_missing_template_keys") is False
-        template = Template(text, is_strict) if kind == "jsonpath" else GoTemplate(text, is_strict)
+        template = JSONPathTemplate(text, is_strict) if kind == "jsonpath" else GoTemplate(text, is_strict)
     except ValueError as error:
-        raise Failure(f"error parsing {kind} {rest}, {error}") from None
+        raise CommandError(f"error parsing {kind} {rest}, {error}") from None
     return lambda obj: template.render(obj).encode()
 
 
@@ -74,4 +74,4 @@ def report(obj: dict[str, Any], what: str, output: str = "", dry_run: str = "non
     elif (shape := printer(output)) is not None:
         click.echo(shape(obj), nl=False)
     else:
-        click.echo(f"{name_of(obj)} {what}{RAN[dry_run]}")
+        click.echo(f"{name_of(obj)} {what}{DRY_RUN_SUFFIXES[dry_run]}")

@@ -11,7 +11,7 @@ from collections import ChainMap
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
-from skiff.ctl.failures import Failure
+from skiff.ctl.failures import CommandError
 from skiff.ctl.printing.template import go_text
 
 _QUOTED = r""""(?:\\.|[^"\\])*"|`[^`]*`"""
@@ -40,11 +40,11 @@ class GoTemplate:
             raise ValueError("blocks and {{end}} do not match")
 
     def render(self, obj: Any) -> str:
-        """Executes the template on an object. Raises `Failure` if execution fails."""
+        """Executes the template on an object. Raises `CommandError` if execution fails."""
         try:
             return "".join(_written(self._nodes, obj, ChainMap({"$": obj, "is strict": self._is_strict})))
         except (TypeError, LookupError, ValueError) as error:
-            raise Failure(f"error executing template: {error}") from None
+            raise CommandError(f"error executing template: {error}") from None
 
 
 def _actions(text: str) -> Iterator[tuple[str, list[str]]]:

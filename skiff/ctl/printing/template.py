@@ -15,7 +15,7 @@ _INDEX = re.compile(r"\[(-?\d+)\]|\[\?\(.*?\)\]")
 _PIECE = re.compile(r"""\s*("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|(?:\[(?:[^\]'"]|'[^']*'|"[^"]*")*\]|[^\s"'\[])+)""")
 
 
-class Template:
+class JSONPathTemplate:
     """A parsed `-o jsonpath` template. Raises ValueError if it is invalid; with `is_strict`, also when rendering a
     missing field.
     """

@@ -16,10 +16,10 @@ from websockets.asyncio.client import connect
 from websockets.exceptions import InvalidStatus
 from websockets.typing import Subprotocol
 
-from apiserver.messages import BASE64, BINARY
+from apiserver.websocket_response import BASE64, BINARY
 from component_base.clock import SystemClock
 from component_base.pki import CertificateAuthority, KeyPair, Usage
-from serving.host import HttpsServer
+from serving.http_server import HttpsServer
 from tests.integration.cluster_parts import ApiServer, Certificates, caught_up, start_apiserver, start_store
 from tests.unit.apiserver.test_authn import between
 

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from apiserver.dashboard.front import page
+from apiserver.dashboard.middleware import page
 from tests.integration.cluster_parts import ApiServer, start_apiserver, start_store
 
 COUNT = int(os.environ.get("HOSTILE_N") or 10)

@@ -6,7 +6,7 @@ import httpx
 import msgspec
 import orjson
 
-from apimachinery.selectable import LEAVING, NO_HEARTBEATS, ZONE
+from apimachinery.selectable import NO_HEARTBEATS, TO_BE_DELETED_TAINT, ZONE
 from cluster_dns.views import Node as DnsNode
 from kube_proxy.views import Node as ProxyNode
 
@@ -18,7 +18,7 @@ CHANGES = [
     ("/status", {"status": {"addresses": [{"type": "InternalIP", "address": "192.0.2.1"}]}}),
     ("", {"spec": {"podCIDR": "10.244.9.0/24"}}),
     ("", {"metadata": {"labels": {ZONE: "b"}}}),
-    ("", {"spec": {"taints": [{"key": LEAVING, "effect": "NoSchedule"}]}}),
+    ("", {"spec": {"taints": [{"key": TO_BE_DELETED_TAINT, "effect": "NoSchedule"}]}}),
 ]
 
 
@@ -48,7 +48,7 @@ def test_reports_are_left_out_for_those_who_ask(api: httpx.Client, namespace: st
 def test_they_get_what_their_views_have_and_no_images(api: httpx.Client, namespace: str) -> None:
     status = {"addresses": [{"type": "InternalIP", "address": "192.0.2.1"}], "images": [{"names": ["large"]}]}
     api.post(NODES, json={"metadata": {"name": namespace, "labels": {ZONE: "a"}}, "status": status})
-    spec = {"podCIDR": "10.244.9.0/24", "taints": [{"key": LEAVING, "effect": "NoSchedule"}]}
+    spec = {"podCIDR": "10.244.9.0/24", "taints": [{"key": TO_BE_DELETED_TAINT, "effect": "NoSchedule"}]}
     merge = {"content-type": "application/merge-patch+json"}
     whole = api.patch(f"{NODES}/{namespace}", json={"spec": spec}, headers=merge).json()
     query = {"fieldSelector": f"metadata.name={namespace}"} | NO_HEARTBEATS

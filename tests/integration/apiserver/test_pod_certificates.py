@@ -15,8 +15,8 @@ from component_base.clock import SystemClock
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 from kubelet.pod import Pod, from_object
-from kubelet.volumes.grants import Grants
-from kubelet.volumes.payload import NotYet
+from kubelet.volumes.payload import VolumePendingError
+from kubelet.volumes.projected_credentials import ProjectedCredentials
 from tests.integration.apiserver.test_finer_rights import MERGE, grant
 from tests.integration.cluster_parts import ApiServer
 from tests.pod_signer import NAME, Signer
@@ -33,15 +33,15 @@ async def received(config: KubeConfig, pod: Pod, sign: Callable[[], None]) -> di
     """The files that the kubelet of the pod's node writes into its first volume."""
     assert pod.spec.volumes is not None
     client, news = RestClient(config), asyncio.Event()
-    grants = Grants(client, SystemClock(), NODE, RecordedEvents(), lambda uid: news.set())
-    with pytest.raises(NotYet):
+    grants = ProjectedCredentials(client, SystemClock(), NODE, RecordedEvents(), lambda uid: news.set())
+    with pytest.raises(VolumePendingError):
         await grants.of(pod, pod.spec.volumes[0])
     await asyncio.to_thread(sign)
     async with asyncio.timeout(SECONDS):
         while True:
             await news.wait()
             news.clear()
-            with suppress(NotYet):
+            with suppress(VolumePendingError):
                 found = await grants.of(pod, pod.spec.volumes[0])
                 await client.close()
                 return {path: content for files in found.values() for path, content in files.items()}

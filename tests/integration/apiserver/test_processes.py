@@ -15,7 +15,7 @@ import httpx
 import orjson
 import pytest
 
-from apiserver.storage.feed import LOOK_BACK
+from apiserver.storage.reflector import LOOK_BACK
 from tests.integration.apiserver.test_verbs import config_map
 from tests.integration.cluster_parts import ApiServer, Store, start_apiserver, start_store
 from tests.integration.ports import free_port

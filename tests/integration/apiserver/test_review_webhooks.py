@@ -12,12 +12,12 @@ import yaml
 from apimachinery import Obj
 from apimachinery.errors import StatusError
 from apiserver.admission.chain import Chain
-from apiserver.authn.chain import TokenRefused
-from apiserver.authn.kept_tokens import TokenWebhook
+from apiserver.authn.chain import InvalidTokenError
+from apiserver.authn.opaque_tokens import TokenWebhook
 from apiserver.authz.webhook import WebhookAuthorizer
-from apiserver.ports import AccessDecision, AdmissionRequest, Attributes, AuthorizationFailed, User
-from apiserver.webhooks.reviews import ReviewClient
-from component_base.remembered import Remembered
+from apiserver.interfaces import AccessDecision, AdmissionRequest, Attributes, AuthorizerError, User
+from apiserver.webhooks.kubeconfig_client import ReviewClient
+from component_base.ttl_cache import TtlCache
 from tests.integration.https_server import Answer, HttpsServer, Request
 from tests.integration.ports import free_port
 from tests.manual_clock import ManualClock
@@ -73,7 +73,7 @@ async def test_tokens(tmp_path: Path, server: HttpsServer) -> None:
         assert identity is not None
         assert identity.user == User("jane", ("g",), "7", {"k": ("v",)})
         assert identity.audiences == ("api",)
-        with pytest.raises(TokenRefused, match="never heard of it"):
+        with pytest.raises(InvalidTokenError, match="never heard of it"):
             await webhook.authenticate_token("bad", ())
     assert len(server.requests) == 2
     asked = server.requests[0]
@@ -84,7 +84,7 @@ async def test_tokens(tmp_path: Path, server: HttpsServer) -> None:
         "kind": "TokenReview",
         "spec": {"token": "good", "audiences": ["api"]},
     }
-    with pytest.raises(TokenRefused, match="other audiences"):
+    with pytest.raises(InvalidTokenError, match="other audiences"):
         await webhook.authenticate_token("good", ("elsewhere",))
     clock.advance(61.0)
     await webhook.authenticate_token("good", ())
@@ -100,7 +100,7 @@ async def test_a_remembered_refusal_keeps_nothing_of_the_requests_it_refused(
     client = ReviewClient(kubeconfig(tmp_path, server.url, server.authority), clock)
     webhook = TokenWebhook(client, "v1", (), clock, 60.0)
     for _ in range(3):
-        with pytest.raises(TokenRefused, match="never heard of it") as caught:
+        with pytest.raises(InvalidTokenError, match="never heard of it") as caught:
             await webhook.authenticate_token("bad", ())
         depths.add(len(caught.traceback))
     await client.close()
@@ -151,15 +151,15 @@ async def test_a_yes_has_to_be_one(tmp_path: Path, status: Obj, more: Obj, said:
     clock = ManualClock()
     with HttpsServer(lambda asked: Answer(200, {**asked.object, "status": status, **more})) as server:
         client = ReviewClient(kubeconfig(tmp_path, server.url, server.authority), clock)
-        with pytest.raises(AuthorizationFailed, match=said):
+        with pytest.raises(AuthorizerError, match=said):
             await WebhookAuthorizer(client, "v1", clock, 300.0, 30.0).authorize(READ)
-        with pytest.raises(TokenRefused, match=said):
+        with pytest.raises(InvalidTokenError, match=said):
             await TokenWebhook(client, "v1", (), clock, 60.0).authenticate_token("t", ())
         await client.close()
 
 
 def test_long_questions_take_no_memory() -> None:
-    known: Remembered[int] = Remembered(ManualClock())
+    known: TtlCache[int] = TtlCache(ManualClock())
     known.put({"token": "x" * 10_000}, 1, 60.0)
     assert known.get({"token": "x" * 10_000}) == 1
     assert known.get({"token": "x" * 9_999}) is None
@@ -180,10 +180,10 @@ class ImpatientClock(ManualClock):
 async def test_a_silent_server(tmp_path: Path) -> None:
     clock = ImpatientClock()
     client = ReviewClient(kubeconfig(tmp_path, f"https://127.0.0.1:{free_port()}"), clock)
-    with pytest.raises(AuthorizationFailed, match="connect: connection refused") as caught:
+    with pytest.raises(AuthorizerError, match="connect: connection refused") as caught:
         await WebhookAuthorizer(client, "v1", clock, 300.0, 30.0).authorize(READ)
     assert caught.value.verdict is AccessDecision.NO_OPINION
-    with pytest.raises(TokenRefused, match="connection refused"):
+    with pytest.raises(InvalidTokenError, match="connection refused"):
         await TokenWebhook(client, "v1", (), clock, 60.0).authenticate_token("t", ())
     assert clock.slept == []
     await client.close()
@@ -193,7 +193,7 @@ async def test_an_overloaded_server_is_asked_again(tmp_path: Path) -> None:
     clock = ImpatientClock()
     with HttpsServer(lambda _: Answer(503)) as busy:
         client = ReviewClient(kubeconfig(tmp_path, busy.url, busy.authority), clock)
-        with pytest.raises(AuthorizationFailed):
+        with pytest.raises(AuthorizerError):
             await WebhookAuthorizer(client, "v1", clock, 300.0, 30.0).authorize(READ)
         assert clock.slept == [0.5, 0.75, 1.125, 1.6875]
         await client.close()

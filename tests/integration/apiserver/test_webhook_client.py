@@ -9,8 +9,8 @@ from collections.abc import AsyncIterator
 import pytest
 
 from apimachinery import Obj
-from apiserver.webhooks.client import WebhookClient, WebhookError, hook_of
-from apiserver.webhooks.services import ServiceResolver
+from apiserver.webhooks.client import WebhookClient, WebhookError, parse_client_config
+from apiserver.webhooks.service_resolver import ServiceResolver
 from component_base.rng import system_rng
 from tests.integration.https_server import Answer, HttpsServer, Request
 from tests.integration.ports import free_port
@@ -53,13 +53,13 @@ def put_service(objects: MemoryObjects, port: int, ready: bool = True) -> None:
 
 async def fails(client: WebhookClient, config: Obj, timeout: float = 10.0) -> str:
     with pytest.raises(WebhookError) as caught:
-        await client.call(hook_of(config), {}, timeout)
+        await client.call(parse_client_config(config), {}, timeout)
     return str(caught.value)
 
 
 async def test_a_url_is_called_and_its_connection_kept(client: WebhookClient) -> None:
     with HttpsServer(echo) as server:
-        hook = hook_of({"url": f"{server.url}//x/..//a/?b=c", "caBundle": bundle(server)})
+        hook = parse_client_config({"url": f"{server.url}//x/..//a/?b=c", "caBundle": bundle(server)})
         for number in range(3):
             answer = await client.call(hook, {"n": number}, 5)
             assert answer == {"path": "/a?b=c&timeout=5s", "host": f"127.0.0.1:{server.port}", "got": {"n": number}}
@@ -71,7 +71,7 @@ async def test_a_server_may_be_its_own_authority(client: WebhookClient) -> None:
     """Envtest writes the server's certificate into caBundle."""
     with HttpsServer(echo) as server:
         own = base64.b64encode(server.certificate).decode()
-        assert (await client.call(hook_of({"url": server.url, "caBundle": own}), {}, 5))["got"] == {}
+        assert (await client.call(parse_client_config({"url": server.url, "caBundle": own}), {}, 5))["got"] == {}
 
 
 async def test_a_service_is_reached_at_a_ready_endpoint_under_its_own_name(
@@ -80,7 +80,7 @@ async def test_a_service_is_reached_at_a_ready_endpoint_under_its_own_name(
     with HttpsServer(echo, dns=["hook.web.svc"]) as server:
         put_service(objects, server.port)
         config = {"service": {"namespace": "web", "name": "hook", "path": "//v"}, "caBundle": bundle(server)}
-        answer = await client.call(hook_of(config), {}, 10)
+        answer = await client.call(parse_client_config(config), {}, 10)
         assert answer == {"path": "/v?timeout=10s", "host": "hook.web.svc:443", "got": {}}
     with HttpsServer(echo, dns=["other.web.svc"]) as server:
         put_service(objects, server.port)
@@ -141,7 +141,7 @@ async def test_late_answers(client: WebhookClient) -> None:
 )
 async def test_useless_answers(client: WebhookClient, answer: Answer, text: str) -> None:
     with HttpsServer(lambda request: answer) as server:
-        hook = hook_of({"url": server.url, "caBundle": bundle(server)})
+        hook = parse_client_config({"url": server.url, "caBundle": bundle(server)})
         with pytest.raises(WebhookError) as caught:
             await client.call(hook, {}, 10, limit=1000)
         assert str(caught.value) == text
@@ -168,7 +168,7 @@ async def test_a_webhook_is_asked_again_where_and_when_it_says(
         return Answer(status, b"", {name: value.format(**request.headers) for name, value in headers.items()})
 
     with HttpsServer(answer) as server:
-        hook = hook_of({"url": f"{server.url}/v/", "caBundle": bundle(server)})
+        hook = parse_client_config({"url": f"{server.url}/v/", "caBundle": bundle(server)})
         said = await client.call(hook, {"a": 1}, 10)
         assert (said["path"], said["got"]) == (then, {"a": 1})
         with pytest.raises(WebhookError):

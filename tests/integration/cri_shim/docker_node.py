@@ -7,7 +7,7 @@ import subprocess
 from pathlib import Path
 
 from cri_shim.docker.engine_api import Docker
-from cri_shim.docker.output import Frames
+from cri_shim.docker.output import StreamDemuxer
 from cri_shim.entry import load_into_docker
 from cri_shim.images.built_in import toolbox_image
 from tests.integration.cri_shim.node import Node
@@ -58,7 +58,7 @@ class DockerNode(Node):
         """
         if b"logs may be truncated" not in (self.folder / "containerd.log").read_bytes():
             return None
-        frames, count = Frames(), 0
+        frames, count = StreamDemuxer(), 0
         async for data in Docker(str(self.docker_socket)).stream(
             "GET", f"/containers/{container}/logs", {"stdout": 1, "follow": 0}
         ):

@@ -385,7 +385,7 @@ async def test_a_build_that_fails_leaves_nothing_mounted(shim: Node, tmp_path: P
 async def test_on_a_full_disk_nothing_stays_of_builds_that_were_killed(
     shim: Node, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(dockerfile_build, "MOST_USED", 0.0)
+    monkeypatch.setattr(dockerfile_build, "MAX_DISK_USAGE", 0.0)
     (tmp_path / "Dockerfile").write_text("FROM skiff.local/toolbox\nCMD true")
     builder = Builder(tmp_path / "builds", tmp_path / "run", shim.folder / "root", {})
     buildah = ("buildah", f"--root={builder.folder}", f"--runroot={builder.run}")
@@ -402,7 +402,7 @@ async def test_on_a_full_disk_nothing_stays_of_builds_that_were_killed(
 async def test_the_build_cache_is_bounded_and_can_be_pruned(
     shim: Node, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(dockerfile_build, "MOST_USED", 1.0)
+    monkeypatch.setattr(dockerfile_build, "MAX_DISK_USAGE", 1.0)
     (context := tmp_path / "context").mkdir()
     (context / "data").write_bytes(b"x" * 3_000_000)
     (context / "Dockerfile").write_text("FROM scratch\nCOPY data /")

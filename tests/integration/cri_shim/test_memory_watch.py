@@ -11,7 +11,7 @@ import pytest
 
 from component_base.clock import SystemClock
 from cri_shim.docker.containers import MEMORY
-from cri_shim.docker.memory_watch import MemoryWatch
+from cri_shim.docker.oom_watch import OomWatch
 
 pytestmark = [
     pytest.mark.root,
@@ -23,7 +23,7 @@ pytestmark = [
 @pytest.mark.parametrize("removed", [True, False])
 async def test_a_kill_is_known_even_if_the_cgroup_is_gone(tmp_path: Path, size: str, removed: bool) -> None:
     cgroup = MEMORY / f"skiff-test-{tmp_path.name}-{os.getpid()}"
-    watch = MemoryWatch(cgroup)
+    watch = OomWatch(cgroup)
     try:
         (cgroup / "memory.limit_in_bytes").write_text("15M")
         work = f"echo $$ >{cgroup}/cgroup.procs && exec dd if=/dev/zero of=/dev/null bs={size} count=1"

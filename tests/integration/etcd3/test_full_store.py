@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from apiserver.storage.old_revisions import compact_once
+from apiserver.storage.compactor import compact_once
 from component_base.rpc import RpcError
 from kubeclient.etcd3 import EtcdClient
 from tests.integration.etcd3.etcd_process import OURS, EtcdProcess, delete

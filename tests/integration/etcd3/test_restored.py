@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from apiserver.storage import encoding
-from apiserver.storage.feed import Feed
+from apiserver.storage.reflector import Reflector
 from component_base.clock import SystemClock
 from component_base.rpc import RpcError
 from kinds.resources import require
@@ -30,7 +30,7 @@ async def put(client: EtcdClient, name: str) -> int:
 async def test_a_feed_that_has_had_no_event_notices_a_store_that_has_caught_up(tmp_path: Path) -> None:
     process, data, copy = EtcdProcess(tmp_path, OURS), tmp_path / "data", tmp_path / "copy"
     async with EtcdClient([process.endpoint]) as client:
-        feed = Feed(client, SystemClock())
+        feed = Reflector(client, SystemClock())
         cache, running = feed.cache(MAPS), None
         try:
             process.start()

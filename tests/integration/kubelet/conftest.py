@@ -23,7 +23,7 @@ import pytest
 from component_base.clock import SystemClock
 from component_base.http2.channel import Http2Channel
 from kubelet.agent import Agent
-from kubelet.containers.cgroups import CgroupTree
+from kubelet.containers.cgroups import CgroupManager
 from kubelet.cri.client import CriClient
 from kubelet.machine import read_machine
 from kubelet.settings import KubeletSettings
@@ -134,7 +134,7 @@ def containerd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     server.wait(PATIENCE)
     subprocess.run(["ip", "link", "delete", "skifftest0"], capture_output=True, check=False)
     for cgroup in ("skifftestpods", "skifftest"):
-        CgroupTree().remove(cgroup)
+        CgroupManager().remove(cgroup)
 
 
 @pytest.fixture(scope="session")

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from kubelet.pod import from_object
-from kubelet.volumes.grants import BUNDLES
+from kubelet.volumes.projected_credentials import BUNDLES
 from skiff_pb.cri import runtime_pb2 as cri
 from skiff_pb.deviceplugin import v1beta1_pb2 as api
 from tests.device_plugin import DevicePlugin

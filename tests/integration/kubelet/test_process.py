@@ -17,7 +17,7 @@ import pytest
 import yaml
 
 from component_base.pki import CertificateAuthority, Usage
-from serving.host import HttpServer
+from serving.http_server import HttpServer
 from tests.integration.kubelet.conftest import PATIENCE
 from tests.integration.kubelet.served_api import ServedApi
 from tests.integration.ports import free_ports

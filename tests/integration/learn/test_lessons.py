@@ -20,8 +20,8 @@ from component_base.pki import write_file
 from skiff.ctl.__main__ import run
 from skiff.ctl.commands import learn
 from skiff.learn import exam
-from skiff.learn.lesson import FOLDER, Flaw, Lesson
-from skiff.learn.stage import Stage
+from skiff.learn.environment import LessonEnvironment
+from skiff.learn.lesson import LESSONS_DIRECTORY, InvalidLessonError, Lesson
 from skiff.testing import Cluster
 
 #: Kinds without namespaces that lessons and their solutions make, or change.
@@ -45,13 +45,13 @@ def outside(cluster: Cluster) -> set[str]:
     return {f"{one['kind']} {one['metadata']['name']} {text}" for one, text in zip(found, texts, strict=True)}
 
 
-def stage(folder: Path, cluster: Cluster) -> Stage:
-    return Stage(Lesson.read(folder), json.loads(cluster.kubeconfig.read_text()), True)
+def stage(folder: Path, cluster: Cluster) -> LessonEnvironment:
+    return LessonEnvironment(Lesson.read(folder), json.loads(cluster.kubeconfig.read_text()), True)
 
 
 @pytest.mark.parametrize("name", learn.names())
 def test_a_lesson(cluster: Cluster, name: str) -> None:
-    played = stage(FOLDER / name, cluster)
+    played = stage(LESSONS_DIRECTORY / name, cluster)
     if lacking := played.lesson.lacks(cluster):
         pytest.skip(f"this host has no means for it: it needs {lacking}")
     cluster.play(cpu="1m", memory="1Mi")  # without it, there would be no metrics
@@ -134,7 +134,7 @@ def wait_for(what: Callable[[], object]) -> None:
 
 
 def strange(folder: Path, check: str) -> Path:
-    shutil.copytree(FOLDER / "quiet-shop", folder)
+    shutil.copytree(LESSONS_DIRECTORY / "quiet-shop", folder)
     (folder / "check.py").write_text(check)
     return folder
 
@@ -155,7 +155,7 @@ def test_a_strangers_lesson_reaches_its_namespace_only(
 
 
 def test_teachers_hear_what_is_wrong_with_a_lesson(cluster: Cluster, tmp_path: Path) -> None:
-    with pytest.raises(Flaw, match="content before anybody has done anything"):
+    with pytest.raises(InvalidLessonError, match="content before anybody has done anything"):
         stage(strange(tmp_path / "odd", 'goal(True, "Always.")\n'), cluster).rehearse(cluster)
 
 
@@ -214,7 +214,7 @@ def kubeconfig_of_eve(cluster: Cluster) -> Path:
 
 def test_what_a_check_cannot_read_is_a_goal_that_is_missing(cluster: Cluster) -> None:
     """An exam has to come to its report, whatever the learner has left."""
-    played = stage(FOLDER / "old-certificate", cluster)
+    played = stage(LESSONS_DIRECTORY / "old-certificate", cluster)
     played.open()
     played.own.patch("secret/shop-tls", {"stringData": {"tls.crt": "build/tls.crt"}})
     assert played.lesson.judge(played.own)[1]
@@ -232,7 +232,7 @@ def test_what_a_check_cannot_read_is_a_goal_that_is_missing(cluster: Cluster) ->
     ],
 )
 def test_other_solutions(cluster: Cluster, name: str, instead: str, other: str, is_right: bool) -> None:
-    played = stage(FOLDER / name, cluster)
+    played = stage(LESSONS_DIRECTORY / name, cluster)
     if lacking := played.lesson.lacks(cluster):
         pytest.skip(f"this host has no means for it: it needs {lacking}")
     cluster.play(cpu="1m", memory="1Mi")

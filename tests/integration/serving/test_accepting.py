@@ -13,7 +13,7 @@ import uvloop
 
 from component_base import server_trust
 from component_base.pki import CertificateAuthority, Usage
-from serving.host import HttpServer, HttpsServer, small_app
+from serving.http_server import HttpServer, HttpsServer, small_app
 from tests.waiting import until
 
 pytestmark = pytest.mark.parametrize("run", [asyncio.run, uvloop.run], ids=["asyncio", "uvloop"])

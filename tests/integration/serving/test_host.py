@@ -14,9 +14,9 @@ import pytest
 from apiserver import options
 from component_base.flags import FlagError, FlagSet
 from component_base.pki import CertificateAuthority, Usage
-from serving import upstreams_flags
-from serving.host import HttpServer, HttpsServer
-from serving.protocol import ServiceProtocol
+from serving import component_flags
+from serving.http_server import HttpServer, HttpsServer
+from serving.protocol import Http1Protocol
 from tests.manual_clock import ManualClock
 
 
@@ -103,7 +103,7 @@ async def test_a_small_answer_does_not_wait_for_an_acknowledgement(server: Https
     async with httpx.AsyncClient(verify=client_context(tmp_path)) as client:
         await client.get(f"https://localhost:{server.port}/")
         (connection,) = server.state.connections
-        assert isinstance(connection, ServiceProtocol)
+        assert isinstance(connection, Http1Protocol)
         end = connection.transport.get_extra_info("socket")
         assert end.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)  # without it, the answer comes 40 ms later
 
@@ -156,7 +156,7 @@ async def test_a_closed_connection_leaves_no_garbage(server: HttpsServer, tmp_pa
             await reader.readuntil(b"anonymous")
             writer.close()
             await writer.wait_closed()
-        await nothing_left_of(ServiceProtocol)
+        await nothing_left_of(Http1Protocol)
     finally:
         gc.enable()
 
@@ -225,8 +225,8 @@ async def test_clients_get_the_certificate_for_the_host_that_they_ask_for(
 async def test_versions_and_suites_of_tls_as_flags_allow_them(tmp_path: Path, authority: CertificateAuthority) -> None:
     async def spoken(*flags: str, at_most: ssl.TLSVersion = ssl.TLSVersion.TLSv1_2) -> str:
         known = FlagSet("program", "")
-        upstreams_flags.declare(known)
-        allowed = upstreams_flags.handshakes(known.parse_or_raise(flags))
+        component_flags.declare(known)
+        allowed = component_flags.handshakes(known.parse_or_raise(flags))
         pair = tmp_path / "server.crt", tmp_path / "server.key"
         server = HttpsServer(App(), "127.0.0.1", 0, *pair, handshakes=allowed)
         await server.start()
@@ -298,7 +298,7 @@ async def test_stop_waits_for_a_request_that_waits_for_the_next_cohort() -> None
         writer.write(request)
         await reader.readuntil(b"\r\n\r\n")
         clients.append((reader, writer))
-    *most, last = (one for one in host.state.connections if isinstance(one, ServiceProtocol))
+    *most, last = (one for one in host.state.connections if isinstance(one, Http1Protocol))
     for one in most:
         one.data_received(request)
     await asyncio.sleep(0)

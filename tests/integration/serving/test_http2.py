@@ -19,11 +19,11 @@ from h2.errors import ErrorCodes
 from h2.settings import SettingCodes
 
 from component_base.pki import CertificateAuthority, Usage
-from kubeclient import connections
-from kubeclient.connections import Connections, Reply
+from kubeclient import connection_pool
+from kubeclient.connection_pool import ConnectionPool, StreamedResponse
 from kubeclient.streams import SharedConnection, StreamReply
 from serving import http2, http2_cycle
-from serving.host import HttpsServer
+from serving.http_server import HttpsServer
 
 STREAMS, PIECE = 5, b"x" * 100_000
 Fields = Sequence[tuple[str, str]]
@@ -47,9 +47,9 @@ class Site:
         context.set_alpn_protocols(protocols)
         return context
 
-    def client(self) -> Connections:
+    def client(self) -> ConnectionPool:
         url = f"https://127.0.0.1:{self.server.port}"
-        return Connections(url, self.tls(), shared_tls=lambda: self.tls("h2", "http/1.1"))
+        return ConnectionPool(url, self.tls(), shared_tls=lambda: self.tls("h2", "http/1.1"))
 
     async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
         self.scopes.append(scope | {"extensions": None})
@@ -141,13 +141,13 @@ async def stranger(site: Site) -> AsyncIterator[Stranger]:
 
 
 @pytest.fixture
-async def client(site: Site) -> AsyncIterator[Connections]:
+async def client(site: Site) -> AsyncIterator[ConnectionPool]:
     made = site.client()
     yield made
     await made.close()
 
 
-async def get(client: Connections, path: str = "/", patience: float | None = 20) -> Reply:
+async def get(client: ConnectionPool, path: str = "/", patience: float | None = 20) -> StreamedResponse:
     return await client.send("GET", path, {}, None, patience)
 
 
@@ -277,7 +277,7 @@ async def test_an_answer_that_nobody_takes_is_dropped(stranger: Stranger, monkey
 
 
 async def test_only_idle_connections_are_closed(
-    site: Site, client: Connections, monkeypatch: pytest.MonkeyPatch
+    site: Site, client: ConnectionPool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(http2, "HEAD_SECONDS", 0.5)
     monkeypatch.setattr(http2, "KEEP_ALIVE_SECONDS", 0.05)
@@ -291,7 +291,7 @@ async def test_only_idle_connections_are_closed(
 # -- Both ends
 
 
-async def test_watches_fill_one_connection_after_the_other(site: Site, client: Connections) -> None:
+async def test_watches_fill_one_connection_after_the_other(site: Site, client: ConnectionPool) -> None:
     watches = await asyncio.gather(*(get(client, "/watch") for _ in range(6 * STREAMS)))
     assert {await one.chunk() for one in watches} == {b"first"}
     assert (len(site.state.connections), len(site.scopes)) == (6, 6 * STREAMS)
@@ -300,7 +300,7 @@ async def test_watches_fill_one_connection_after_the_other(site: Site, client: C
     await until(lambda: not site.state.tasks)
 
 
-async def test_a_reader_that_stalls_holds_up_only_its_own_answer(site: Site, client: Connections) -> None:
+async def test_a_reader_that_stalls_holds_up_only_its_own_answer(site: Site, client: ConnectionPool) -> None:
     stalled = await get(client, "/endless")
     for _ in range(3):
         assert await (await get(client, "/large")).body() == PIECE * 30
@@ -310,7 +310,7 @@ async def test_a_reader_that_stalls_holds_up_only_its_own_answer(site: Site, cli
     assert len(site.state.connections) == 1
 
 
-async def test_a_broken_answer_does_not_look_complete(site: Site, client: Connections) -> None:
+async def test_a_broken_answer_does_not_look_complete(site: Site, client: ConnectionPool) -> None:
     watch, broken = await get(client, "/watch"), await get(client, "/breaks")
     with pytest.raises(httpx.RemoteProtocolError, match="broke"):
         await broken.body()
@@ -320,7 +320,7 @@ async def test_a_broken_answer_does_not_look_complete(site: Site, client: Connec
         await watch.chunk()
 
 
-async def test_a_server_that_stops_lets_its_answers_leave(site: Site, client: Connections) -> None:
+async def test_a_server_that_stops_lets_its_answers_leave(site: Site, client: ConnectionPool) -> None:
     reply = await get(client, "/large")
     stopping = asyncio.ensure_future(site.server.stop(20))
     await asyncio.sleep(0.1)
@@ -328,7 +328,7 @@ async def test_a_server_that_stops_lets_its_answers_leave(site: Site, client: Co
     await stopping
 
 
-async def test_a_client_that_is_sent_away_keeps_its_watches(site: Site, client: Connections) -> None:
+async def test_a_client_that_is_sent_away_keeps_its_watches(site: Site, client: ConnectionPool) -> None:
     site.state.leaving_chance = 0.5
     await get(client, "/watch")
     for _ in range(9):
@@ -338,7 +338,9 @@ async def test_a_client_that_is_sent_away_keeps_its_watches(site: Site, client: 
 
 
 @pytest.mark.parametrize("patience", [0.05, None], ids=["timed out", "cancelled"])
-async def test_a_silent_connection_is_not_tried_again(site: Site, client: Connections, patience: float | None) -> None:
+async def test_a_silent_connection_is_not_tried_again(
+    site: Site, client: ConnectionPool, patience: float | None
+) -> None:
     await (await get(client, "/watch")).chunk()
     next(iter(site.state.connections)).data_received = lambda data: None
     with pytest.raises(httpx.ReadTimeout if patience else TimeoutError):
@@ -347,7 +349,7 @@ async def test_a_silent_connection_is_not_tried_again(site: Site, client: Connec
     assert await (await get(client)).body() == b"ok"
 
 
-async def test_one_requests_trouble_leaves_the_connection_to_the_others(site: Site, client: Connections) -> None:
+async def test_one_requests_trouble_leaves_the_connection_to_the_others(site: Site, client: ConnectionPool) -> None:
     await (await get(client, "/watch")).chunk()
     with pytest.raises(ValueError, match="line break"):
         await client.send("GET", "/", {"a": "two\nlines"}, None, 20)
@@ -369,7 +371,7 @@ async def test_a_server_without_it_is_asked_in_the_old_way(tmp_path: Path) -> No
 
 
 @pytest.mark.parametrize("turns", range(0, 24, 2))
-async def test_a_client_is_closed_while_it_connects(site: Site, client: Connections, turns: int) -> None:
+async def test_a_client_is_closed_while_it_connects(site: Site, client: ConnectionPool, turns: int) -> None:
     asking = asyncio.gather(*(get(client, "/waits") for _ in range(3)), return_exceptions=True)
     for _ in range(turns + 1):
         await asyncio.sleep(0)
@@ -379,9 +381,9 @@ async def test_a_client_is_closed_while_it_connects(site: Site, client: Connecti
 
 
 async def test_an_idle_connection_ends_and_leaves_no_garbage(
-    client: Connections, monkeypatch: pytest.MonkeyPatch
+    client: ConnectionPool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(connections, "IDLE_SECONDS", 0.05)
+    monkeypatch.setattr(connection_pool, "IDLE_SECONDS", 0.05)
     kinds = (http2.Http2Protocol, http2.RequestStream, http2_cycle.Http2Cycle, SharedConnection, StreamReply)
     gc.collect()
     gc.disable()

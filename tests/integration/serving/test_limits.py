@@ -13,12 +13,12 @@ import pytest
 
 from component_base.http2 import connection as http2
 from component_base.http2.connection import frame
-from component_base.http2.host import Http2Host
+from component_base.http2.host import GrpcServer
 from component_base.http2.plain import PlainRequest, PlainResponse
 from component_base.pki import CertificateAuthority, Usage
 from component_base.rpc import RpcService
 from serving import protocol
-from serving.host import HttpsServer
+from serving.http_server import HttpsServer
 from skiff_pb.etcd import rpc_pb2
 from tests.hostile.attacks import HTTP2_START, client_tls, http1_request, http2_request
 from tests.waiting import SECONDS, until
@@ -170,7 +170,7 @@ async def test_control_frame_floods_end_the_connection(rig: Rig, name: str) -> N
 
 
 async def test_control_frame_floods_end_grpc_connections(rig: Rig) -> None:
-    host = Http2Host([])
+    host = GrpcServer([])
     port = host.add_listener("127.0.0.1:0")
     await host.start()
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
@@ -282,7 +282,7 @@ async def test_a_grpc_port_sends_huge_responses_only_after_authentication(creden
     async def huge(request: PlainRequest) -> PlainResponse:
         return PlainResponse(200, "text/plain", bytes(20 * MB))
 
-    host = Http2Host([RpcService(rpc_pb2.DESCRIPTOR.services_by_name["KV"], object())], plain=huge)
+    host = GrpcServer([RpcService(rpc_pb2.DESCRIPTOR.services_by_name["KV"], object())], plain=huge)
     host.authenticates = lambda headers: headers.get("authorization") == "valid"
     port = host.add_listener("127.0.0.1:0")
     await host.start()

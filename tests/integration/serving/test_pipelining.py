@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from serving.host import HttpServer
+from serving.http_server import HttpServer
 
 WATCH = b"GET /watch HTTP/1.1\r\nHost: a\r\n\r\n"
 SHORT = b"GET /short HTTP/1.1\r\nHost: a\r\n\r\n"

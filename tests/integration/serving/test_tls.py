@@ -19,7 +19,7 @@ import pytest
 import uvloop
 
 from component_base.pki import CertificateAuthority, Usage
-from serving.host import HttpsServer
+from serving.http_server import HttpsServer
 from tests.waiting import SECONDS, eventually
 
 MEGABYTE = bytes(range(256)) * 4096

@@ -11,7 +11,7 @@ from kinds.podspec import resources
 from skiff.ctl import targets
 from skiff.ctl.__main__ import run
 from skiff.ctl.client import Client
-from skiff.ctl.failures import Failure
+from skiff.ctl.failures import CommandError
 from skiff.ctl.manifests import documents
 from skiff.testing import Cluster
 from tests.integration.solo.test_ctl_waiting import MAP, SHIP, SHIPS
@@ -118,6 +118,6 @@ def test_only_nodes_are_drained(cluster: Cluster) -> None:
 def test_each_line_of_a_file_is_parsed_once(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(yaml_body, "parse", parse := Mock(wraps=yaml_body.parse))
     text = "".join(f"a: {number}\n---\n" for number in range(50)) + "a: b: c"
-    with pytest.raises(Failure, match="line 101:"):
+    with pytest.raises(CommandError, match="line 101:"):
         documents(text, "file")
     assert sum(len(call.args[0]) for call in parse.call_args_list) < len(text)

@@ -7,7 +7,15 @@ import asyncio
 import pytest
 
 from controller_manager.gateway.addresses import name_of
-from kubeclient.agreements.routes import HTTP_PORT, NAMESPACE, BackendShare, RouteBackend, RouteRule, Site, unpack
+from kubeclient.contracts.routes import (
+    HTTP_PORT,
+    NAMESPACE,
+    RouteBackend,
+    RouteRule,
+    VirtualHost,
+    WeightedBackend,
+    unpack,
+)
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 from skiff.cluster.addons import gateway_api, manifests
@@ -75,8 +83,8 @@ async def test_a_route_is_published_for_the_proxies_and_withdrawn(
     published = cluster.get(name, NAMESPACE)
     assert published is not None
     (listener,) = unpack(published["data"]).listeners
-    rule = RouteRule(shares=(BackendShare(RouteBackend("default", "web")),))
-    assert (listener.port, listener.sites) == (HTTP_PORT, (Site("a.example", (rule,)),))
+    rule = RouteRule(shares=(WeightedBackend(RouteBackend("default", "web")),))
+    assert (listener.port, listener.sites) == (HTTP_PORT, (VirtualHost("a.example", (rule,)),))
     route = cluster.get("httproute/web")
     assert route is not None
     assert cluster.get("service/ingress", NAMESPACE) is not None

@@ -34,8 +34,8 @@ def test_no_keys_stay_if_the_process_must_be_killed(tmp_path: Path, monkeypatch:
 
 def test_a_start_that_never_ends_does_not_outlive_its_test(tmp_path: Path) -> None:
     program = """
-import sys, pathlib, solo.forks
-class Stuck(solo.forks.Original):
+import sys, pathlib, solo.fork_server
+class Stuck(solo.fork_server.Original):
     async def _make(self):
         await self.loop.create_future()
 Stuck(pathlib.Path(sys.argv[1])).make()

@@ -8,24 +8,24 @@ from pathlib import Path
 from typing import Any
 
 from apimachinery import timestamps
-from solo import kept as keeping
+from solo import bootstrap_cache as keeping
+from solo.bootstrap_cache import BootstrapCache
 from solo.clock import ClusterClock
 from solo.control_plane import ControlPlane
-from solo.kept import Kept
+from solo.memory_transport import ClusterLoop
 from solo.store import STORE
-from solo.wires import ClusterLoop
 
 
-def start(folder: Path, later: float, kept: Kept | None) -> tuple[ControlPlane, dict[bytes, bytes]]:
+def start(folder: Path, later: float, kept: BootstrapCache | None) -> tuple[ControlPlane, dict[bytes, bytes]]:
     """A new control plane, and its store's content."""
     loop = ClusterLoop()
     clock = ClusterClock(loop)
     clock.shift(later)
     plane = ControlPlane(folder, clock, kept)
 
-    async def run() -> Kept:
+    async def run() -> BootstrapCache:
         await plane.start()
-        return await keeping.gathered(f"http://{STORE}:2379", clock)
+        return await keeping.capture(f"http://{STORE}:2379", clock)
 
     _, _, objects = loop.run_until_complete(run())
     for task in asyncio.all_tasks(loop):

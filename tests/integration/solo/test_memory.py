@@ -29,7 +29,7 @@ from serving import heads
 from solo import clock as clocks
 from solo.clock import ClusterClock
 from solo.control_plane import ControlPlane
-from solo.wires import ClusterLoop
+from solo.memory_transport import ClusterLoop
 
 # What has a limit is full from the first round on.
 events.MAX_REMEMBERED = heads.MOST_HEADS = clocks.MOST_LENGTHS = 1

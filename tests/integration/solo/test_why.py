@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from skiff.ctl.__main__ import run
-from skiff.ctl.commands.why import Search
+from skiff.ctl.commands.why import Diagnoser
 from skiff.testing import Cluster
 from tests.integration.solo.test_trouble import pod
 
@@ -245,12 +245,12 @@ def test_a_pod_that_goes_meanwhile_hides_no_other(
     cluster: Cluster, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cluster.apply(pod("a"), pod("b"), pod("c", fate="ImagePullBackOff"))
-    look = Search.look
+    look = Diagnoser.look
 
-    async def slowly(search: Search, obj: dict[str, Any]) -> None:
+    async def slowly(search: Diagnoser, obj: dict[str, Any]) -> None:
         if obj["metadata"]["name"] == "a":
             assert await asyncio.to_thread(run, ["delete", "pod", "b", "--force"]) == 0
         await look(search, obj)
 
-    monkeypatch.setattr(Search, "look", slowly)
+    monkeypatch.setattr(Diagnoser, "look", slowly)
     assert "pod/c: " in why(cluster, capsys)

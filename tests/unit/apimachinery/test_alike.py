@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import tracemalloc
 
-from apimachinery.alike import Remembered, content
+from apimachinery.content_cache import ContentCache, content
 
 
 def test_what_is_remembered_takes_little_more_memory_than_its_text() -> None:
-    known: Remembered[bool] = Remembered()
+    known: ContentCache[bool] = ContentCache()
     tracemalloc.start()
     for number in range(100):
         known.keep(content({"number": number, "text": "x" * 600}), True)

@@ -9,7 +9,7 @@ import pytest
 
 from apimachinery import decode as schema_decode
 from apimachinery.errors import StatusError
-from apimachinery.patch import fieldset, managed
+from apimachinery.patch import fieldset, managed_fields
 from apimachinery.patch.apply import apply, decode
 from apimachinery.resources import ResourceInfo
 from kinds.resources import require
@@ -95,10 +95,10 @@ def test_what_two_versions_have_applied_stays_as_long_as_one_of_them_wants_it() 
 def test_managers_of_an_event_are_forgotten_when_it_is_written_in_the_other_group() -> None:
     core, events = require("v1", "events"), require("events.k8s.io/v1", "events")
     event: dict[str, Any] = {"apiVersion": "v1", "kind": "Event", "metadata": {"name": "e"}, "reason": "Pulled"}
-    managed.update(core, None, event, "kubelet", T1)
+    managed_fields.update(core, None, event, "kubelet", T1)
     old = events.convert(event, events.api_version)
     new = {**old, "metadata": {**old["metadata"], "labels": {"a": "b"}}}
-    managed.update(events, old, new, "kubectl", T2)
+    managed_fields.update(events, old, new, "kubectl", T2)
     assert owners(new) == {("kubectl", "Update"): {"f:metadata": {"f:labels": {".": {}, "f:a": {}}}}}
 
 
@@ -158,7 +158,7 @@ def test_another_value_is_a_conflict_the_same_value_is_shared() -> None:
 
 def test_several_conflicts_are_listed_by_manager() -> None:
     live = apply(CONFIG_MAPS, None, config_map(a="1", b="1"), "one", False, T1)
-    managed.update(CONFIG_MAPS, live, new := live | {"data": {"a": "1", "b": "2"}}, "kubectl-edit", T2)
+    managed_fields.update(CONFIG_MAPS, live, new := live | {"data": {"a": "1", "b": "2"}}, "kubectl-edit", T2)
     with pytest.raises(StatusError) as caught:
         apply(CONFIG_MAPS, new, config_map(a="3", b="3"), "two", False, T2)
     assert caught.value.message == (
@@ -208,7 +208,7 @@ def test_null_takes_a_value_away() -> None:
     assert done["spec"] == {"template": {"spec": {"containers": [{"name": "c", "image": "i"}]}}}
     assert owners(done)["me", "Apply"]["f:spec"]["f:replicas"] == {}
     again = apply(DEPLOYMENTS, done, stated, "me", False, "2027-01-01T00:00:00Z")
-    managed.keep_times(again, done)
+    managed_fields.keep_times(again, done)
     assert again == done
 
 
@@ -310,7 +310,7 @@ def test_an_apply_that_changes_nothing_in_the_end_leaves_no_time() -> None:
     again = apply(DEPLOYMENTS, live, config, "one", False, T2)
     again["spec"]["replicas"] = 1
     assert again != live
-    managed.keep_times(again, live)
+    managed_fields.keep_times(again, live)
     assert again == live
 
 
@@ -319,7 +319,7 @@ def test_another_order_of_managers_is_a_change() -> None:
     two = one | {"manager": "two"}
     old: dict[str, Any] = {"metadata": {"managedFields": [one, two]}}
     new: dict[str, Any] = {"metadata": {"managedFields": [two, one | {"time": T2}]}}
-    managed.keep_times(new, old)
+    managed_fields.keep_times(new, old)
     assert new["metadata"]["managedFields"][1]["time"] == T2
 
 
@@ -349,7 +349,7 @@ def test_a_change_of_what_never_changes_gets_a_time_too() -> None:
 
 def test_an_item_that_is_there_twice_is_owned_as_a_whole() -> None:
     obj = deployment({"name": "c", "env": [{"name": "A", "value": "1"}]})
-    managed.update(DEPLOYMENTS, None, obj, "me", T1)
+    managed_fields.update(DEPLOYMENTS, None, obj, "me", T1)
     twice = deployment({"name": "c", "env": [{"name": "A", "value": "1"}, {"name": "A", "value": "2"}]})
     twice["metadata"]["managedFields"] = obj["metadata"]["managedFields"]
 
@@ -357,11 +357,11 @@ def test_an_item_that_is_there_twice_is_owned_as_a_whole() -> None:
         containers = owners(of)["me", "Update"]["f:spec"]["f:template"]["f:spec"]["f:containers"]
         return containers['k:{"name":"c"}']["f:env"]['k:{"name":"A"}']
 
-    managed.update(DEPLOYMENTS, obj, twice, "me", T2)
+    managed_fields.update(DEPLOYMENTS, obj, twice, "me", T2)
     assert of_env(twice) == {}
     once = deployment({"name": "c", "env": [{"name": "A", "value": "1"}]})
     once["metadata"]["managedFields"] = twice["metadata"]["managedFields"]
-    managed.update(DEPLOYMENTS, twice, once, "me", T2)
+    managed_fields.update(DEPLOYMENTS, twice, once, "me", T2)
     assert of_env(once) == {".": {}, "f:name": {}, "f:value": {}}
 
 
@@ -385,7 +385,7 @@ def test_the_stand_in_owns_what_the_same_request_could_have_written() -> None:
 def test_labels_that_a_status_cannot_change_are_not_owned_through_it() -> None:
     live = apply(DEPLOYMENTS, None, deployment({"name": "a"}), "one", False, T1)
     new = {**live, "metadata": {**live["metadata"], "labels": {"a": "b"}}, "status": {"replicas": 1}}
-    managed.update(DEPLOYMENTS, live, new, "two", T2, "status")
+    managed_fields.update(DEPLOYMENTS, live, new, "two", T2, "status")
     assert owners(new)["two", "Update"] == {"f:status": {".": {}, "f:replicas": {}}}
 
 
@@ -417,7 +417,7 @@ def test_creating_and_updating_records_the_manager() -> None:
         "spec": {"containers": [{"name": "c", "resources": {}}], "securityContext": {}},
         "status": {},
     }
-    managed.update(PODS, None, pod, "curl", T1)
+    managed_fields.update(PODS, None, pod, "curl", T1)
     assert owners(pod) == {
         ("curl", "Update"): {
             "f:metadata": {"f:labels": {".": {}, "f:a": {}}},
@@ -429,14 +429,14 @@ def test_creating_and_updating_records_the_manager() -> None:
     }
     new = json.loads(json.dumps(pod))
     new["metadata"]["labels"] = {"a": "c"}
-    managed.update(PODS, pod, new, "kubectl", T2)
+    managed_fields.update(PODS, pod, new, "kubectl", T2)
     assert owners(new)["kubectl", "Update"] == {"f:metadata": {"f:labels": {"f:a": {}}}}
     assert owners(new)["curl", "Update"]["f:metadata"] == {"f:labels": {}}
     again = json.loads(json.dumps(new))
-    managed.update(PODS, new, again, "third", T2)
+    managed_fields.update(PODS, new, again, "third", T2)
     assert again == new
     del again["metadata"]["labels"]
-    managed.update(PODS, new, again, "third", T2)
+    managed_fields.update(PODS, new, again, "third", T2)
     assert all("f:metadata" not in fields for fields in owners(again).values())
 
 
@@ -458,7 +458,7 @@ def test_null_times_of_a_new_condition_are_owned() -> None:
         "v1", "pods", {"spec": old["spec"], "status": {"conditions": [{"type": "Ready", "lastProbeTime": None}]}}
     )
     new["metadata"] = dict(old["metadata"])
-    managed.update(PODS, old, new, "kubelet", T2, "status")
+    managed_fields.update(PODS, old, new, "kubelet", T2, "status")
     condition = owners(new)["kubelet", "Update"]["f:status"]["f:conditions"]['k:{"type":"Ready"}']
     assert condition["f:lastProbeTime"] == {}
 
@@ -467,36 +467,36 @@ def decoded(api_version: str, plural: str, body: dict[str, Any]) -> dict[str, An
     """The stored object after its creation by curl."""
     info = require(api_version, plural)
     obj = schema_decode.decode(info, json.dumps(body).encode()).obj
-    managed.update(info, None, obj, "curl", T1)
+    managed_fields.update(info, None, obj, "curl", T1)
     return obj
 
 
 def test_clients_may_reset_the_managers_but_not_drop_them_by_accident() -> None:
     live = apply(CONFIG_MAPS, None, config_map(a="1"), "one", False, T1)
     forgetful = config_map(a="1")
-    managed.update(CONFIG_MAPS, live, forgetful, "old-client", T2)
+    managed_fields.update(CONFIG_MAPS, live, forgetful, "old-client", T2)
     assert owners(forgetful) == owners(live)
     reset = config_map(a="1")
     reset["metadata"]["managedFields"] = [{}]
-    managed.update(CONFIG_MAPS, live, reset, "old-client", T2)
+    managed_fields.update(CONFIG_MAPS, live, reset, "old-client", T2)
     assert owners(reset) == {}
     live_web = apply(DEPLOYMENTS, None, deployment(replicas=1), "one", False, T1)
     status = deployment(replicas=1) | {"metadata": {"name": "web", "namespace": "n", "managedFields": []}}
-    managed.update(DEPLOYMENTS, live_web, status, "x", T2, "status")
+    managed_fields.update(DEPLOYMENTS, live_web, status, "x", T2, "status")
     assert owners(status) == owners(live_web)
     garbled = config_map(a="1")
     garbled["metadata"]["managedFields"] = [{"manager": "x", "operation": "Update", "fieldsV1": {"nonsense": 1}}]
-    managed.update(CONFIG_MAPS, live, garbled, "x", T2)
+    managed_fields.update(CONFIG_MAPS, live, garbled, "x", T2)
     assert owners(garbled) == owners(live)
 
 
 def test_the_number_of_updaters_is_bounded() -> None:
     obj = config_map()
-    managed.update(CONFIG_MAPS, None, obj, "m0", T1)
+    managed_fields.update(CONFIG_MAPS, None, obj, "m0", T1)
     for number in range(1, 30):
         new = json.loads(json.dumps(obj))
         new["data"][f"k{number:02}"] = "x"
-        managed.update(CONFIG_MAPS, obj, new, f"m{number}", f"2026-01-01T00:00:{number:02}Z")
+        managed_fields.update(CONFIG_MAPS, obj, new, f"m{number}", f"2026-01-01T00:00:{number:02}Z")
         obj = new
     entries = obj["metadata"]["managedFields"]
     assert len(entries) <= 11
@@ -525,7 +525,7 @@ def test_kubectl_moves_from_client_side_apply_without_conflicts() -> None:
     live = config_map(a="1", b="1")
     annotation = "kubectl.kubernetes.io/last-applied-configuration"
     live["metadata"]["annotations"] = {annotation: json.dumps(config_map(a="1", b="0"))}
-    managed.update(CONFIG_MAPS, None, live, "kubectl-client-side-apply", T1)
+    managed_fields.update(CONFIG_MAPS, None, live, "kubectl-client-side-apply", T1)
     moved = apply(CONFIG_MAPS, live, config_map(a="2"), "kubectl", False, T2)
     assert moved["data"] == {"a": "2", "b": "1"}
     assert json.loads(moved["metadata"]["annotations"][annotation]) == config_map(a="2")
@@ -537,7 +537,7 @@ def test_kubectl_moves_from_client_side_apply_without_conflicts() -> None:
 def test_owned_fields_are_written_in_one_order() -> None:
     """Clients compare the fields as text, after sorting them in their own decoder."""
     obj = deployment({"name": "b", "image": "i"}, {"name": "a", "image": "i"}, replicas=1)
-    managed.update(DEPLOYMENTS, None, obj, "m", T1)
+    managed_fields.update(DEPLOYMENTS, None, obj, "m", T1)
     obj = apply(DEPLOYMENTS, obj, deployment({"name": "a", "image": "j"}, paused=True), "applier", True, T2)
     for entry in obj["metadata"]["managedFields"]:
         assert json.dumps(entry["fieldsV1"]) == json.dumps(entry["fieldsV1"], sort_keys=True)
@@ -549,10 +549,10 @@ def test_what_looks_like_json_may_be_yaml() -> None:
 
 
 def test_who_wrote_the_status_is_named_before_who_wrote_the_object() -> None:
-    found = [managed.Manager("c", "Apply", "", one) for one in ("", "status")] + [
-        managed.Manager("b", "Update", "v1", "")
+    found = [managed_fields.Manager("c", "Apply", "", one) for one in ("", "status")] + [
+        managed_fields.Manager("b", "Update", "v1", "")
     ]
-    assert [str(one) for one in sorted(found, key=managed.order)] == [
+    assert [str(one) for one in sorted(found, key=managed_fields.order)] == [
         '"b" using v1',
         '"c" with subresource "status"',
         '"c"',

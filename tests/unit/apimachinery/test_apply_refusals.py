@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from apimachinery.errors import StatusError
-from apimachinery.patch import managed
+from apimachinery.patch import managed_fields
 from apimachinery.patch.apply import apply, decode
 from kinds.resources import require
 from tests.unit.apimachinery.test_apply import DEPLOYMENTS, T1, T2, deployment, owners
@@ -87,7 +87,7 @@ def test_bodies_that_cannot_be_applied(data: bytes, text: str) -> None:
 @pytest.mark.parametrize("wrong", [3, 0, 1.5, "x", "", [], [1], True])
 def test_an_object_whose_template_has_managed_fields_of_a_wrong_form_has_no_managers(wrong: Any) -> None:
     obj = {**deployment({"name": "a"}), "spec": {"template": {"metadata": {"managedFields": [{"fieldsV1": wrong}]}}}}
-    managed.update(DEPLOYMENTS, None, obj, "one", T1)
+    managed_fields.update(DEPLOYMENTS, None, obj, "one", T1)
     assert owners(obj) == {}
     with pytest.raises(StatusError, match=r"existing fields: .*\.managedFields\[0\]\.fieldsV1: expected map, got "):
         apply(DEPLOYMENTS, obj, deployment(), "two", False, T2)

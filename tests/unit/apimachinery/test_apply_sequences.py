@@ -12,7 +12,7 @@ import pytest
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
-from apimachinery.patch import granular, managed
+from apimachinery.patch import managed_fields, structured_merge
 from apimachinery.patch.apply import apply
 from apimachinery.patch.last_applied import ANNOTATION
 from apimachinery.resources import ResourceInfo
@@ -120,10 +120,10 @@ def test_fields_that_a_client_hands_to_an_applier_are_its_own(part: Obj, value: 
     """As kubectl does when it moves to server-side apply. Go escapes `&`, `<` and `>` in keys and values."""
     (info,) = things(part)
     old = config(info, part=value)
-    managed.update(info, None, old, "kubectl-client-side-apply", T1)
+    managed_fields.update(info, None, old, "kubectl-client-side-apply", T1)
     entry = old["metadata"]["managedFields"][0] | {"manager": "kubectl", "operation": "Apply"}
     live = config(info, {"managedFields": [entry | {"fieldsV1": {"f:spec": {"f:part": {step: {}}}}}]}, part=value)
-    managed.update(info, old, live, "kubectl", T1)
+    managed_fields.update(info, old, live, "kubectl", T1)
     other = ["b"] if part is SET else {"b": "b"}
     assert apply(info, live, config(info, part=other), "kubectl", False, T2)["spec"] == {"part": other}
 
@@ -149,7 +149,7 @@ def test_the_last_configuration_has_annotations_if_kubectl_sent_a_map_of_them(se
 def test_a_last_configuration_of_another_shape_excuses_no_conflict(more: Obj, is_read: bool) -> None:
     maps, sent = require("v1", "configmaps"), {"apiVersion": "v1", "kind": "ConfigMap", "data": {"a": "1"}}
     live = {**sent, "metadata": {"name": "a", "annotations": {ANNOTATION: orjson.dumps(sent | more).decode()}}}
-    managed.update(maps, None, live, "kubectl-client-side-apply", T1)
+    managed_fields.update(maps, None, live, "kubectl-client-side-apply", T1)
     wanted = {**sent, "metadata": {"name": "a"}, "data": {"a": "2"}}
     with nullcontext() if is_read else pytest.raises(StatusError, match="1 conflict"):
         apply(maps, live, wanted, "kubectl", False, T2)
@@ -161,11 +161,11 @@ def test_signers_own_only_the_certificate_of_a_request_and_approvers_only_its_co
 ) -> None:
     requests = require("certificates.k8s.io/v1", "certificatesigningrequests")
     live = config(requests, {"labels": {"a": "b"}}, signerName="example.com/a")
-    managed.update(requests, None, live, "author", T1)
+    managed_fields.update(requests, None, live, "author", T1)
     status = {"certificate": "YQ==", "conditions": [{"type": "Failed", "status": "True"}]}
     wanted = config(requests, signerName="example.com/b") | {"status": status}
     applied = apply(requests, live, wanted, "other", False, T2, subresource)
-    managed.update(requests, live, wanted, "other", T2, subresource)
+    managed_fields.update(requests, live, wanted, "other", T2, subresource)
     for done in applied, wanted:
         (entry,) = (one for one in done["metadata"]["managedFields"] if one["manager"] == "other")
         assert {name: below.keys() - {"."} for name, below in entry["fieldsV1"].items()} == {"f:status": {owned}}
@@ -179,7 +179,9 @@ def test_versions_that_a_client_has_made_up_cost_no_comparisons(monkeypatch: pyt
     live["metadata"]["managedFields"] = [
         {**entry, "manager": f"m{n}", "apiVersion": f"example.com/v{n}"} for n in range(1, 50)
     ]
-    compare = Mock(wraps=granular.compare)
-    monkeypatch.setattr(granular, "compare", compare)
-    managed.update(info, live, {**live, "metadata": dict(live["metadata"]), "spec": {"part": ["b"]}}, "second", T2)
+    compare = Mock(wraps=structured_merge.compare)
+    monkeypatch.setattr(structured_merge, "compare", compare)
+    managed_fields.update(
+        info, live, {**live, "metadata": dict(live["metadata"]), "spec": {"part": ["b"]}}, "second", T2
+    )
     assert compare.call_count == 2

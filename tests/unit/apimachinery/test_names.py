@@ -100,5 +100,5 @@ def test_key_with_two_slashes_is_explained_as_a_whole() -> None:
 
 
 def test_generated_names_may_end_with_a_dash() -> None:
-    assert names.dns1123_label(names.masked("web-")) == []
-    assert names.dns1123_label(names.masked("-")) != []
+    assert names.dns1123_label(names.mask_trailing_dash("web-")) == []
+    assert names.dns1123_label(names.mask_trailing_dash("-")) != []

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from apimachinery.errors import StatusError
-from apimachinery.patch import json_patch, merge_patch, result, strategic
+from apimachinery.patch import decode_patched, json_patch, merge_patch, strategic
 from apimachinery.patch.json_patch import PatchError
 from apimachinery.resources import ResourceInfo
 from kinds.resources import require
@@ -222,13 +222,13 @@ def test_custom_resources_refuse_strategic_patches() -> None:
 
 
 def test_the_result_is_typed_again() -> None:
-    decoded = result.retyped(DEPLOYMENTS, {"spec": {"replicas": 3, "x": None}, "y": 1}, dict)
+    decoded = decode_patched.retyped(DEPLOYMENTS, {"spec": {"replicas": 3, "x": None}, "y": 1}, dict)
     assert decoded.obj["spec"]["replicas"] == 3
     assert "x" not in decoded.obj["spec"]
     assert "y" not in decoded.obj
     assert decoded.unknown == ['unknown field "spec.x"', 'unknown field "y"']
     with pytest.raises(StatusError) as caught:
-        result.retyped(DEPLOYMENTS, {"spec": {"replicas": "3"}}, lambda: {"spec": {"replicas": "3"}})
+        decode_patched.retyped(DEPLOYMENTS, {"spec": {"replicas": "3"}}, lambda: {"spec": {"replicas": "3"}})
     assert caught.value.code == 422
     assert caught.value.message == (
         ' "" is invalid: patch: Invalid value: "{\\"spec\\":{\\"replicas\\":\\"3\\"}}": json: cannot unmarshal string '
@@ -241,7 +241,7 @@ def test_what_a_patch_does_not_name_stays_as_it_is() -> None:
     made = strategic.apply(before, {"status": {"phase": "Running", "x": 1}, "metadata": None}, PODS)
     assert made["spec"] is before["spec"]
     assert before["status"] == {}
-    decoded = result.retyped(PODS, made, dict, before)
+    decoded = decode_patched.retyped(PODS, made, dict, before)
     assert decoded.obj["spec"] is before["spec"]
     assert decoded.obj["status"] == {"phase": "Running"}
     assert decoded.unknown == ['unknown field "status.x"']
@@ -258,13 +258,13 @@ def test_what_a_patch_does_not_name_stays_as_it_is() -> None:
 )
 def test_what_a_strategic_patch_made_names_the_wrong_field(spec: dict[str, Any], text: str) -> None:
     with pytest.raises(StatusError, match=f": json: cannot unmarshal {re.escape(text)}"):
-        result.retyped(DEPLOYMENTS, strategic.whole_numbers({"spec": spec}), dict)
+        decode_patched.retyped(DEPLOYMENTS, strategic.whole_numbers({"spec": spec}), dict)
 
 
 @pytest.mark.parametrize(("sent", "want"), [(2.0, 2), (-0.0, 0), (2.5, 2.5), (1e30, 1e30)])
 def test_a_strategic_patch_may_write_whole_numbers_with_a_fraction(sent: float, want: float) -> None:
     made = strategic.apply({"spec": {}}, {"spec": {"replicas": sent}}, DEPLOYMENTS)
     if isinstance(want, int):
-        made = result.retyped(DEPLOYMENTS, made, dict).obj
+        made = decode_patched.retyped(DEPLOYMENTS, made, dict).obj
     found = made["spec"]["replicas"]
     assert (found, type(found)) == (want, type(want))

@@ -14,7 +14,7 @@ def told(node: ObjectNode) -> tuple[object, ...]:
 
 
 def test_prepared_types_are_the_same() -> None:
-    prepared = build._Builder(build.essentials()).build(at_once=False)
+    prepared = build._Builder(build.compact_schemas()).build(at_once=False)
     assert prepared.by_kind.keys() == types().by_kind.keys()
     for name, node in types().by_name.items():
         found = prepared.by_name[name]

@@ -207,11 +207,11 @@ def test_varints() -> None:
 
 
 def test_every_served_kind_has_field_numbers() -> None:
-    from apimachinery.schema import facts
+    from apimachinery.schema import field_tags
     from kinds.resources import RESOURCES
 
     by_kind = types().by_kind
-    assert [info.group_resource for info in RESOURCES if not facts.of(by_kind[info.gvk].name)] == []
+    assert [info.group_resource for info in RESOURCES if not field_tags.of(by_kind[info.gvk].name)] == []
 
 
 def test_numbers_that_json_lacks_are_refused() -> None:

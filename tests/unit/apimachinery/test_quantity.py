@@ -7,8 +7,8 @@ import pytest
 from apimachinery.fields import Path
 from apimachinery.quantity import BINARY_SI, Quantity, canonical
 from kinds.parts import quantities
-from kinds.parts.amounts import amount
-from kinds.podspec.advice import fractions
+from kinds.parts.resource_validation import amount
+from kinds.podspec.api_warnings import fractions
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ import orjson
 import pytest
 
 from apimachinery import protobuf
-from apimachinery.decode import JSON, PROTOBUF, Kinded, decode
+from apimachinery.decode import JSON, PROTOBUF, HasGroupVersionKind, decode
 from apimachinery.schema import build, definitions
 from kinds.resources import RESOURCES
 
@@ -19,7 +19,7 @@ SAMPLES = Path(os.environ.get("SKIFF_TEST_SAMPLES", "absent"))
 if SAMPLES.is_dir():  # otherwise there is nothing to skip, which CI does not allow
 
     def test_samples_are_the_same_in_all_forms() -> None:
-        served: list[Kinded] = [*RESOURCES, *(one for info in RESOURCES for one in info.subresources)]
+        served: list[HasGroupVersionKind] = [*RESOURCES, *(one for info in RESOURCES for one in info.subresources)]
         kinds = {(one.group, one.version, one.kind): one for one in served}
         known = 0
         for (group, version, kind), one in kinds.items():

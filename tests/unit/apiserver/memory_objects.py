@@ -10,7 +10,7 @@ from typing import Any
 
 from apimachinery import Obj, errors, timestamps
 from apimachinery.resources import ResourceInfo
-from apiserver.ports import Objects
+from apiserver.interfaces import Objects
 from component_base.clock import Clock
 from kinds.resources import find
 from tests.manual_clock import ManualClock

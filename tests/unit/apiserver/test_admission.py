@@ -17,12 +17,12 @@ from apimachinery import Obj
 from apimachinery.errors import StatusError
 from apimachinery.resources import ResourceInfo
 from apiserver.admission import options as admission
-from apiserver.admission.chain import Chain, Parts, Plugin
+from apiserver.admission.chain import Chain, Plugin, PluginDependencies
 from apiserver.authz import modes as authz
 from apiserver.catalog import Catalog
-from apiserver.ports import AdmissionRequest, Operation, User
+from apiserver.interfaces import AdmissionRequest, Operation, User
 from apiserver.webhooks.client import WebhookClient
-from apiserver.webhooks.services import ServiceResolver
+from apiserver.webhooks.service_resolver import ServiceResolver
 from component_base.flags import FlagSet
 from component_base.rng import seeded
 from kinds.resources import RESOURCES
@@ -33,19 +33,21 @@ JANE = User("jane", ("system:authenticated",))
 NODE = User("system:node:n1", ("system:nodes", "system:authenticated"))
 
 
-def parts(objects: MemoryObjects, *arguments: str, custom: Sequence[ResourceInfo] = ()) -> Parts:
+def parts(objects: MemoryObjects, *arguments: str, custom: Sequence[ResourceInfo] = ()) -> PluginDependencies:
     flags = FlagSet("apiserver", "")
     admission.declare(flags)
     authz.declare(flags)
     values = flags.parse_or_raise(["--authorization-mode=Node,RBAC", *arguments])
     catalog = Catalog((*RESOURCES, *custom))
     webhooks = WebhookClient(ServiceResolver(objects, seeded(1)))
-    return Parts(values, objects, authz.build(values, objects), objects.clock, seeded(1), catalog, webhooks)
+    return PluginDependencies(
+        values, objects, authz.build(values, objects), objects.clock, seeded(1), catalog, webhooks
+    )
 
 
 def build(objects: MemoryObjects, *arguments: str, custom: Sequence[ResourceInfo] = ()) -> Chain:
     made = parts(objects, *arguments, custom=custom)
-    assert isinstance(made.authorizer, authz.ModeAuthorizer)
+    assert isinstance(made.authorizer, authz.UnionAuthorizer)
     return admission.build(made, made.authorizer.rbac)
 
 

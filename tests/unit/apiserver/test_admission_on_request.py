@@ -9,7 +9,7 @@ from apimachinery import Obj
 from apimachinery.errors import StatusError
 from apiserver.admission.chain import Chain
 from apiserver.admission.options import ORDER
-from apiserver.ports import Operation
+from apiserver.interfaces import Operation
 from tests.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import START, MemoryObjects, info
 from tests.unit.apiserver.test_admission import admit, build, pod, refused, request

@@ -18,10 +18,10 @@ from apimachinery import Obj
 from apimachinery.errors import StatusError
 from apimachinery.resources import ResourceInfo
 from apiserver.admission.chain import Chain
-from apiserver.admission.pod_security.plugin import PREFIX, PodSecurityLevels, Standard, policy_of
-from apiserver.admission.policies.store import Binding
+from apiserver.admission.pod_security.plugin import PREFIX, LevelVersion, PodSecurityLevels, policy_of
+from apiserver.admission.policies.store import PolicyBinding
 from apiserver.admission.policies.validating import FAILURES, PolicyDecision, PolicyResult, validate
-from apiserver.ports import AdmissionRequest, Operation, User
+from apiserver.interfaces import AdmissionRequest, Operation, User
 from tests.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import START, MemoryObjects, info
 from tests.unit.apiserver.test_admission import JANE, admit, build, pod, refused, request
@@ -143,8 +143,8 @@ class TestPodSecurity:
         assert "unrestricted capabilities" in (await refused(chain, request("pods", asked))).message
 
     def test_a_wrong_version_is_the_latest_whatever_the_file_says(self) -> None:
-        levels, wrong = policy_of({f"{PREFIX}enforce-version": "x"}, PodSecurityLevels(Standard("baseline", 20)))
-        assert (levels.enforce, len(wrong)) == (Standard("baseline"), 1)
+        levels, wrong = policy_of({f"{PREFIX}enforce-version": "x"}, PodSecurityLevels(LevelVersion("baseline", 20)))
+        assert (levels.enforce, len(wrong)) == (LevelVersion("baseline"), 1)
 
     async def test_warns_of_templates(self, objects: MemoryObjects, chain: Chain) -> None:
         self.label(objects, enforce="baseline")
@@ -550,7 +550,7 @@ async def test_the_audit_log_gets_all_that_policies_complain_of() -> None:
 
         async def invocations(self, request: AdmissionRequest) -> AsyncIterator[Any]:
             for name in [str(number) for number in range(30)]:
-                binding = Binding(name, {"validationActions": ["Audit"]})
+                binding = PolicyBinding(name, {"validationActions": ["Audit"]})
                 yield SimpleNamespace(problem="", policy=policy, binding=binding, seen=request.info)
 
     asked, unused = request("pods", pod()), SimpleNamespace()

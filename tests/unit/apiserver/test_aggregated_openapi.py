@@ -8,8 +8,8 @@ from typing import Any
 import httpx
 import pytest
 
-from apiserver.aggregation.backends import Backends
-from apiserver.aggregation.documents import RemoteOpenApi
+from apiserver.aggregation.backends import APIServiceIndex
+from apiserver.aggregation.discovery_and_openapi import RemoteOpenApi
 from apiserver.catalog import Catalog
 from tests.unit.apiserver.memory_objects import MemoryObjects
 from tests.unit.apiserver.test_aggregation import api_service, stored
@@ -29,7 +29,7 @@ class Other:
         objects = MemoryObjects()
         stored(objects, {**api_service(), "status": {"conditions": [{"type": "Available", "status": "True"}]}})
         transport: Any = self
-        self.client = Client(Catalog([]), RemoteOpenApi(Backends(objects), transport))
+        self.client = Client(Catalog([]), RemoteOpenApi(APIServiceIndex(objects), transport))
 
     async def get(self, *_: Any) -> httpx.Response:
         self.asked.set()

@@ -14,20 +14,20 @@ from msgspec.structs import replace
 
 from apimachinery import Obj, errors
 from apiserver.aggregation import backends as registration
-from apiserver.aggregation.availability import PASSED, Availability, available, unreachable
-from apiserver.aggregation.backends import AggregatedServer, Backends, backend_of
-from apiserver.aggregation.documents import STALE, RemoteDiscovery, RemoteOpenApi, added
-from apiserver.aggregation.forwarding import BackendTransport, Forwarder, escaped, identity
+from apiserver.aggregation.availability import PASSED, AvailabilityController, available, unreachable
+from apiserver.aggregation.backends import AggregatedServer, APIServiceIndex, backend_of
+from apiserver.aggregation.discovery_and_openapi import STALE, RemoteDiscovery, RemoteOpenApi, added
+from apiserver.aggregation.forwarding import AggregatorProxy, BackendTransport, escaped, identity
 from apiserver.catalog import Catalog
 from apiserver.discovery.serve import from_legacy
-from apiserver.openapi.whole import mark
-from apiserver.ports import User
+from apiserver.interfaces import User
+from apiserver.openapi.v2_document import mark
 from apiserver.proxy.target import Transport
 from apiserver.registry.metadata import with_changed_condition
-from apiserver.request.exchange import Exchange
-from apiserver.webhooks.services import Address
+from apiserver.request.exchange import HttpExchange
+from apiserver.webhooks.service_resolver import Address
 from kinds.apiregistration.api_service import LOCAL
-from serving.client_certificates import HeaderNames
+from serving.client_certificates import RequestHeaderConfig
 from tests.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import MemoryObjects
 from tests.unit.apiserver.test_redefinition import turns
@@ -103,7 +103,7 @@ def stored(objects: MemoryObjects, obj: Obj) -> None:
 
 def test_whose_a_request_is() -> None:
     objects = MemoryObjects()
-    backends = Backends(objects)
+    backends = APIServiceIndex(objects)
     path = "/apis/g.example/v1"
     assert backends.for_path(path, "", "", "") is None
     stored(objects, api_service())
@@ -120,8 +120,8 @@ def test_whose_a_request_is() -> None:
 
 def test_groups_and_versions_come_by_priority() -> None:
     objects = MemoryObjects()
-    backends = Backends(objects)
-    for obj in registration.wanted(Catalog()).values():
+    backends = APIServiceIndex(objects)
+    for obj in registration.desired_api_services(Catalog()).values():
         stored(objects, obj)
     own = Catalog().groups()
     assert backends.order(own) == own
@@ -133,7 +133,7 @@ def test_groups_and_versions_come_by_priority() -> None:
 
 
 def test_what_is_kept_automatically() -> None:
-    wanted = registration.wanted(Catalog())
+    wanted = registration.desired_api_services(Catalog())
     apps = wanted["v1.apps"]
     assert apps["metadata"]["labels"] == {registration.LABEL: "onstart"}
     changed = {**apps, "spec": {**apps["spec"], "versionPriority": 1}}
@@ -150,7 +150,7 @@ def test_what_is_kept_automatically() -> None:
 async def test_an_apiservice_goes_that_the_cache_learns_of_after_its_kinds_are_gone() -> None:
     """Their definition was deleted right after it was made."""
     objects = MemoryObjects()
-    keeping = registration.Registration(objects, Catalog([]), objects.clock)
+    keeping = registration.AutoRegisterController(objects, Catalog([]), objects.clock)
     running = asyncio.ensure_future(keeping.run())
     await keeping.complete.wait()
     late = {"labels": {registration.LABEL: registration.ALWAYS}}
@@ -245,7 +245,9 @@ class HangsForOne(Recorded):
 async def test_a_server_that_hangs_does_not_delay_the_check_of_another() -> None:
     objects = MemoryObjects()
     objects.put("services", "s", "n", spec={"type": "ExternalName"})
-    running = asyncio.ensure_future(Availability(objects, Backends(objects), HangsForOne(), objects.clock).run())
+    running = asyncio.ensure_future(
+        AvailabilityController(objects, APIServiceIndex(objects), HangsForOne(), objects.clock).run()
+    )
     for group in ("hangs.example", "g.example"):
         stored(objects, api_service(group))
         await turns()
@@ -259,7 +261,9 @@ async def test_an_api_that_has_become_local_says_so_though_the_first_write_fails
     monkeypatch.setattr("apiserver.aggregation.availability.FIRST_RETRY_SECONDS", 0.0)
     objects, down = MemoryObjects(), available("False", "ServiceNotFound", "")
     stored(objects, {**api_service(service=None), "status": {"conditions": [down]}})
-    running = asyncio.ensure_future(Availability(objects, Backends(objects), Recorded(), objects.clock).run())
+    running = asyncio.ensure_future(
+        AvailabilityController(objects, APIServiceIndex(objects), Recorded(), objects.clock).run()
+    )
     with monkeypatch.context() as outage:
         outage.setattr(objects, "update_raw", AsyncMock(side_effect=errors.internal("the store does not answer")))
         await turns()
@@ -271,7 +275,7 @@ async def test_an_api_that_has_become_local_says_so_though_the_first_write_fails
 
 async def test_a_server_that_hangs_does_not_delay_the_discovery_of_another() -> None:
     objects = MemoryObjects()
-    discovery = RemoteDiscovery(Backends(objects), HangsForOne(), objects.clock)
+    discovery = RemoteDiscovery(APIServiceIndex(objects), HangsForOne(), objects.clock)
     running = asyncio.ensure_future(discovery.run())
     for group in ("hangs.example", "g.example"):
         stored(objects, {**api_service(group), "status": {"conditions": [PASSED]}})
@@ -283,7 +287,7 @@ async def test_a_server_that_hangs_does_not_delay_the_discovery_of_another() -> 
 async def test_a_discovery_document_that_could_not_be_read_is_soon_asked_for_again() -> None:
     objects, transport, clock = MemoryObjects(), Recorded(b"starting"), ManualClock()
     stored(objects, {**api_service(), "status": {"conditions": [PASSED]}})
-    discovery = RemoteDiscovery(Backends(objects), transport, clock)
+    discovery = RemoteDiscovery(APIServiceIndex(objects), transport, clock)
     running = asyncio.ensure_future(discovery.run())
     await turns()
     assert (discovery.version("g.example", "v1") or {})["freshness"] == STALE
@@ -296,7 +300,7 @@ async def test_a_discovery_document_that_could_not_be_read_is_soon_asked_for_aga
 
 async def test_a_discovery_document_that_is_none_ends_nothing() -> None:
     objects = MemoryObjects()
-    discovery = RemoteDiscovery(Backends(objects), Recorded(b'{"resources":[{"kind":"X"}]}'), objects.clock)
+    discovery = RemoteDiscovery(APIServiceIndex(objects), Recorded(b'{"resources":[{"kind":"X"}]}'), objects.clock)
     await discovery._refresh(replace(BACKEND, available=True))
     assert discovery._documents[BACKEND.group, BACKEND.version]["freshness"] == STALE
 
@@ -305,7 +309,7 @@ async def test_the_schemas_of_a_server_are_read_again_when_its_pods_are_replaced
     """It stays available during a rolling update, so its APIService does not change."""
     objects, transport = MemoryObjects(), Recorded(b'{"release":1}')
     stored(objects, api_service())
-    documents = RemoteOpenApi(Backends(objects), transport)
+    documents = RemoteOpenApi(APIServiceIndex(objects), transport)
     assert await documents.v3("g.example", "v1") == b'{"release":1}'
     transport.answer = b'{"release":2}'
     for service, release in (("another", 1), ("s", 2)):
@@ -315,7 +319,7 @@ async def test_the_schemas_of_a_server_are_read_again_when_its_pods_are_replaced
 
 
 async def test_two_ports_of_a_service_have_their_own_schemas() -> None:
-    documents = RemoteOpenApi(Backends(MemoryObjects()), transport := Recorded())
+    documents = RemoteOpenApi(APIServiceIndex(MemoryObjects()), transport := Recorded())
     for port in (443, 8443):
         transport.answer = b'{"port":%d}' % port
         assert await documents._fetch(replace(BACKEND, port=port), "/openapi/v2") == transport.answer
@@ -323,7 +327,7 @@ async def test_two_ports_of_a_service_have_their_own_schemas() -> None:
 
 async def test_a_client_cannot_say_who_it_is_in_headers_of_the_front_proxy() -> None:
     transport, gone = Recorded(), asyncio.Event()
-    believed = HeaderNames(("x-user",), ("x-uid",), ("x-group",), ("x-more-",))
+    believed = RequestHeaderConfig(("x-user",), ("x-uid",), ("x-group",), ("x-more-",))
     claims = {"X-User": "root", "X-Uid": "0", "X-Group": "system:masters", "X-More-Scopes": "all", "X-Remote-User": "r"}
     sent = [(b"x-kept", b"1"), *((name.lower().encode(), value.encode()) for name, value in claims.items())]
 
@@ -334,9 +338,9 @@ async def test_a_client_cannot_say_who_it_is_in_headers_of_the_front_proxy() -> 
     async def send(message: MutableMapping[str, Any]) -> None:
         """The answer is not used."""
 
-    exchange = Exchange({"method": "GET", "path": "/apis/g.example/v1/x", "headers": sent}, receive, send)
+    exchange = HttpExchange({"method": "GET", "path": "/apis/g.example/v1/x", "headers": sent}, receive, send)
     exchange.user = User("alice", ("readers",))
-    await Forwarder(transport, believed)(replace(BACKEND, available=True), exchange)
+    await AggregatorProxy(transport, believed)(replace(BACKEND, available=True), exchange)
     (headers,) = transport.sent
     assert headers["x-kept"] == "1"
     assert headers.get_list("x-remote-user") == ["alice"]
@@ -352,9 +356,9 @@ async def test_a_redirect_of_an_aggregated_server_is_rejected(reject_redirects: 
 
     incoming: asyncio.Queue[MutableMapping[str, Any]] = asyncio.Queue()
     sent: asyncio.Queue[MutableMapping[str, Any]] = asyncio.Queue()
-    exchange = Exchange({"method": "GET", "path": "/apis/g.example/v1/x", "headers": []}, incoming.get, sent.put)
+    exchange = HttpExchange({"method": "GET", "path": "/apis/g.example/v1/x", "headers": []}, incoming.get, sent.put)
     exchange.user = User("alice", ())
-    forwarder = Forwarder(Redirects(), HeaderNames((), (), (), ()), reject_redirects)
+    forwarder = AggregatorProxy(Redirects(), RequestHeaderConfig((), (), (), ()), reject_redirects)
     await forwarder(replace(BACKEND, available=True), exchange)
     head = sent.get_nowait()
     assert head["status"] == status

@@ -13,10 +13,10 @@ from apimachinery import Obj
 from apimachinery.errors import StatusError
 from apimachinery.fields import Path, required
 from apimachinery.resources import ResourceInfo
-from apiserver.aside import ASIDE_BYTES, aside
 from apiserver.registry import versions
-from apiserver.registry.writer import Write, Writer
-from apiserver.storage.feed import Feed
+from apiserver.registry.writer import WriteContext, Writer
+from apiserver.storage.reflector import Reflector
+from apiserver.thread_offload import OFFLOAD_BYTES, offload
 from component_base.rng import seeded
 from kinds import validation
 from kinds.custom.version import CustomVersion
@@ -31,18 +31,18 @@ async def test_the_loop_goes_on_meanwhile() -> None:
         assert may_end.wait(30)
         return threading.get_ident()
 
-    working = asyncio.ensure_future(aside(work, ASIDE_BYTES))
+    working = asyncio.ensure_future(offload(work, OFFLOAD_BYTES))
     await asyncio.sleep(0)
     assert not working.done()
     may_end.set()
     other = await working
     assert other != threading.get_ident()
-    assert await aside(threading.get_ident, ASIDE_BYTES) == other, "big objects take turns on one thread"
+    assert await offload(threading.get_ident, OFFLOAD_BYTES) == other, "big objects take turns on one thread"
 
 
 async def test_small_ones_are_not_handed_over() -> None:
-    assert await aside(threading.get_ident, ASIDE_BYTES - 1) == threading.get_ident()
-    assert await aside(threading.get_ident, 100, least=50) != threading.get_ident()
+    assert await offload(threading.get_ident, OFFLOAD_BYTES - 1) == threading.get_ident()
+    assert await offload(threading.get_ident, 100, least=50) != threading.get_ident()
 
 
 async def test_what_goes_wrong_there_is_heard_here() -> None:
@@ -50,7 +50,7 @@ async def test_what_goes_wrong_there_is_heard_here() -> None:
         raise ValueError("no")
 
     with pytest.raises(ValueError, match="no"):
-        await aside(fail, ASIDE_BYTES)
+        await offload(fail, OFFLOAD_BYTES)
 
 
 @pytest.mark.parametrize(("kind", "moves"), [("resource.k8s.io/v1 resourceclaims", True), ("v1 configmaps", False)])
@@ -64,10 +64,10 @@ async def test_selectors_of_devices_are_checked_there(kind: str, moves: bool, mo
 
     monkeypatch.setattr(validation, "validate_create", check)
     nothing: Any = None
-    writer = Writer(Feed(nothing, ManualClock()), nothing, ManualClock(), seeded(1))
+    writer = Writer(Reflector(nothing, ManualClock()), nothing, ManualClock(), seeded(1))
     obj = {"metadata": {"name": "a", "namespace": "default"}, "spec": {}}
     with pytest.raises(StatusError, match="Required value"):
-        await writer.create(require(*kind.split()), obj, Write(size=ASIDE_BYTES // 8))
+        await writer.create(require(*kind.split()), obj, WriteContext(size=OFFLOAD_BYTES // 8))
     assert (threads != [threading.get_ident()]) is moves
 
 
@@ -87,9 +87,12 @@ async def test_a_silent_conversion_webhook_delays_no_other_kind() -> None:
     def ask(info: ResourceInfo) -> Obj:
         return info.convert({"apiVersion": "example.com/v2"}, "example.com/v1")
 
-    silent = [asyncio.ensure_future(versions.decided(kind("slow"), ask)) for _ in range(100)]
+    silent = [asyncio.ensure_future(versions.run_with_conversion(kind("slow"), ask)) for _ in range(100)]
     try:
-        assert await asyncio.wait_for(versions.decided(kind("others"), lambda info: info.plural), 30) == "others"
+        assert (
+            await asyncio.wait_for(versions.run_with_conversion(kind("others"), lambda info: info.plural), 30)
+            == "others"
+        )
     finally:
         free.set()
         await asyncio.gather(*silent)

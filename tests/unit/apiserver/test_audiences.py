@@ -6,9 +6,9 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from apiserver.authn.chain import OwnAudience, TokenIdentity, TokenRefused
-from apiserver.authn.kept_tokens import TokenReviewStatus, TokenUser, answer_of
-from apiserver.ports import User
+from apiserver.authn.chain import AudienceAgnosticAuthenticator, InvalidTokenError, TokenIdentity
+from apiserver.authn.opaque_tokens import TokenReviewStatus, TokenUser, review_result
+from apiserver.interfaces import User
 
 
 class Known:
@@ -19,7 +19,7 @@ class Known:
 
 
 async def test_a_token_that_names_no_audience_is_good_for_this_server_alone() -> None:
-    tokens = OwnAudience(Known(), ("api", "other-name"))
+    tokens = AudienceAgnosticAuthenticator(Known(), ("api", "other-name"))
     assert await tokens.authenticate_token("t", ("vault",)) is None
     assert await tokens.authenticate_token("t", ("vault", "api")) == TokenIdentity(User("u"), ("api",))
     assert await tokens.authenticate_token("t", ()) == TokenIdentity(User("u"))
@@ -27,8 +27,8 @@ async def test_a_token_that_names_no_audience_is_good_for_this_server_alone() ->
 
 def test_a_webhook_that_names_no_audience_speaks_for_this_server_alone() -> None:
     status = TokenReviewStatus(True, TokenUser("u"))
-    assert answer_of(status, ("api", "vault"), ("api",)) == TokenIdentity(User("u"), ("api",))
-    assert isinstance(answer_of(status, ("vault",), ("api",)), TokenRefused)
-    assert answer_of(replace(status, audiences=("vault",)), ("vault",), ("api",)) == TokenIdentity(
+    assert review_result(status, ("api", "vault"), ("api",)) == TokenIdentity(User("u"), ("api",))
+    assert isinstance(review_result(status, ("vault",), ("api",)), InvalidTokenError)
+    assert review_result(replace(status, audiences=("vault",)), ("vault",), ("api",)) == TokenIdentity(
         User("u"), ("vault",)
     )

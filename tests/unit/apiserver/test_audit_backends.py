@@ -15,9 +15,9 @@ import orjson
 import pytest
 
 from apimachinery import Obj
-from apiserver.audit.backends import Batches, BatchOptions, LogBackend, Truncation, Webhook
+from apiserver.audit.backends import BatchOptions, BufferedBackend, LogBackend, Truncation, WebhookBackend
 from apiserver.audit.flags import declare
-from apiserver.audit.log_file import MEGABYTE, Keeping, RotatedFile, StandardOutput
+from apiserver.audit.log_file import MEGABYTE, RotatedFile, RotationPolicy, StandardOutput
 from apiserver.audit.options import build
 from component_base.flags import FlagSet, Values
 from tests.manual_clock import ManualClock
@@ -39,7 +39,7 @@ def names(folder: Path) -> list[str]:
 
 
 def test_a_full_file_is_exchanged_for_a_new_one(tmp_path: Path) -> None:
-    file = RotatedFile(tmp_path / "audit.log", Keeping(max_size=1), ManualClock(NOW))
+    file = RotatedFile(tmp_path / "audit.log", RotationPolicy(max_size=1), ManualClock(NOW))
     for _ in range(5):
         file.write(LINE)
     assert names(tmp_path) == ["audit-2026-01-02T03-03-04.500.log", "audit-2026-01-02T03-03-04.501.log", "audit.log"]
@@ -48,7 +48,7 @@ def test_a_full_file_is_exchanged_for_a_new_one(tmp_path: Path) -> None:
 
 
 def test_a_file_without_a_limit_grows(tmp_path: Path) -> None:
-    file = RotatedFile(tmp_path / "audit.log", Keeping(max_size=0), ManualClock(NOW))
+    file = RotatedFile(tmp_path / "audit.log", RotationPolicy(max_size=0), ManualClock(NOW))
     for _ in range(5):
         file.write(LINE)
     assert names(tmp_path) == ["audit.log"]
@@ -57,7 +57,7 @@ def test_a_file_without_a_limit_grows(tmp_path: Path) -> None:
 
 def test_two_writers_of_one_file_lose_nothing(tmp_path: Path) -> None:
     clock = ManualClock(NOW)
-    files = [RotatedFile(tmp_path / "audit.log", Keeping(max_size=1), clock) for _ in range(2)]
+    files = [RotatedFile(tmp_path / "audit.log", RotationPolicy(max_size=1), clock) for _ in range(2)]
     for number in range(40):
         files[number % 2].write(b"%06d" % number + b"." * 100_000 + b"\n")
     lines = sorted(line[:6] for path in tmp_path.iterdir() for line in path.read_bytes().splitlines())
@@ -68,7 +68,7 @@ def test_two_writers_of_one_file_lose_nothing(tmp_path: Path) -> None:
 
 
 def test_a_file_that_somebody_moves_is_made_anew(tmp_path: Path) -> None:
-    file = RotatedFile(tmp_path / "audit.log", Keeping(), ManualClock(NOW))
+    file = RotatedFile(tmp_path / "audit.log", RotationPolicy(), ManualClock(NOW))
     file.write(b"one\n")
     (tmp_path / "audit.log").rename(tmp_path / "old")
     file.write(b"two\n")
@@ -81,11 +81,11 @@ def test_old_files_go_by_number_and_by_age(tmp_path: Path) -> None:
     for stamp in ("2026-01-02T03-00-00.000", "2026-01-01T03-00-00.000", "2025-12-01T00-00-00.000"):
         (tmp_path / f"audit-{stamp}.log").write_bytes(b"old")
     (tmp_path / "audit-notes.log").write_bytes(b"not ours")
-    file = RotatedFile(tmp_path / "audit.log", Keeping(max_age=7, max_backups=0), clock)
+    file = RotatedFile(tmp_path / "audit.log", RotationPolicy(max_age=7, max_backups=0), clock)
     file.tidy()
     assert "audit-2025-12-01T00-00-00.000.log" not in names(tmp_path)
     assert "audit-2026-01-01T03-00-00.000.log" in names(tmp_path)
-    RotatedFile(tmp_path / "audit.log", Keeping(max_age=0, max_backups=1), clock).tidy()
+    RotatedFile(tmp_path / "audit.log", RotationPolicy(max_age=0, max_backups=1), clock).tidy()
     assert names(tmp_path) == ["audit-2026-01-02T03-00-00.000.log", "audit-notes.log", "audit.log"]
     file.close()
 
@@ -93,7 +93,7 @@ def test_old_files_go_by_number_and_by_age(tmp_path: Path) -> None:
 def test_old_files_may_be_compressed(tmp_path: Path) -> None:
     name = "audit-2026-01-02T03-00-00.000.log"
     (tmp_path / name).write_bytes(b"old\n")
-    file = RotatedFile(tmp_path / "audit.log", Keeping(compress=True), ManualClock(NOW))
+    file = RotatedFile(tmp_path / "audit.log", RotationPolicy(compress=True), ManualClock(NOW))
     file.tidy()
     assert names(tmp_path) == [f"{name}.gz", "audit.log"]
     assert gzip.decompress((tmp_path / f"{name}.gz").read_bytes()) == b"old\n"
@@ -101,7 +101,7 @@ def test_old_files_may_be_compressed(tmp_path: Path) -> None:
 
 
 def test_a_line_that_the_disk_had_no_room_for_spoils_only_itself(tmp_path: Path) -> None:
-    file = RotatedFile(tmp_path / "audit.log", Keeping(), ManualClock(NOW))
+    file = RotatedFile(tmp_path / "audit.log", RotationPolicy(), ManualClock(NOW))
     limits = resource.getrlimit(resource.RLIMIT_FSIZE)
     resource.setrlimit(resource.RLIMIT_FSIZE, (5, limits[1]))
     try:
@@ -151,8 +151,8 @@ class Sent:
     async def close(self) -> None:
         self.is_closed = True
 
-    def batches_of(self, options: BatchOptions, clock: ManualClock, cut: Truncation | None = None) -> Batches:
-        return Batches("test", self.send, self.close, cut, options, clock)
+    def batches_of(self, options: BatchOptions, clock: ManualClock, cut: Truncation | None = None) -> BufferedBackend:
+        return BufferedBackend("test", self.send, self.close, cut, options, clock)
 
 
 async def settle() -> None:
@@ -191,7 +191,7 @@ async def test_others_go_on_while_one_batch_waits_for_its_answer() -> None:
         await answered.wait()
         sent.batches.append([])
 
-    batches = Batches("test", send, sent.close, None, BatchOptions(buffer=2, most=1, wait=30), ManualClock(NOW))
+    batches = BufferedBackend("test", send, sent.close, None, BatchOptions(buffer=2, most=1, wait=30), ManualClock(NOW))
     for number in range(3):
         batches.take(event(number))
         await settle()
@@ -230,7 +230,7 @@ async def test_a_webhook_gets_lists_and_is_asked_again(tmp_path: Path, monkeypat
         asked.append((request.headers["authorization"], json.loads(request.content)))
         return httpx.Response(500 if len(asked) == 1 else 200)
 
-    hook = Webhook(str(tmp_path / "kubeconfig"), 0.0, clock)
+    hook = WebhookBackend(str(tmp_path / "kubeconfig"), 0.0, clock)
     monkeypatch.setattr(hook._server, "_client", httpx.AsyncClient(transport=httpx.MockTransport(answer)))
     await hook.send([b'{"auditID":"1"}', b'{"auditID":"2"}'])
     assert [token for token, _ in asked] == ["Bearer secret"] * 2

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from apiserver.audit.policy import Level, load
-from apiserver.ports import Attributes, User
+from apiserver.interfaces import Attributes, User
 
 ALICE = User("alice", ("writers", "system:authenticated"))
 HEAD = "apiVersion: audit.k8s.io/v1\nkind: Policy\n"

@@ -22,13 +22,13 @@ from msgspec.structs import replace
 from apimachinery import timestamps
 from apimachinery.errors import StatusError
 from apiserver.authn import options as authn
+from apiserver.authn.cache import CachingAuthenticator
 from apiserver.authn.chain import RequestAuthenticator, TokenChain
 from apiserver.authn.impersonation import impersonate
-from apiserver.authn.remembered import RememberedIdentities
 from apiserver.authz import modes as authz
-from apiserver.ports import ANONYMOUS, AccessDecision, Admission, Attributes, Call, Credentials, User
+from apiserver.interfaces import ANONYMOUS, AccessDecision, Admission, Attributes, Credentials, SubresourceRequest, User
 from apiserver.tokens import options as tokens
-from component_base import issuers, jwt
+from component_base import certificate_chains, jwt
 from component_base.clock import Clock
 from component_base.flags import FlagSet, Values
 from component_base.pki import CertificateAuthority, Usage, common_name, signing_key_pair, subject_name
@@ -136,7 +136,7 @@ class TestCertificates:
         self, chain: RequestAuthenticator, authority: CertificateAuthority, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         nodes = [der(authority.issue(f"system:node:n{number}", ["system:nodes"]).certificate) for number in range(1000)]
-        monkeypatch.setattr(issuers, "find", searches := Mock(wraps=issuers.find))
+        monkeypatch.setattr(certificate_chains, "build_chain", searches := Mock(wraps=certificate_chains.build_chain))
         for certificate in nodes * 2:
             user = await chain.authenticate(Credentials({}, certificate))
             assert user is not None
@@ -322,11 +322,15 @@ class Cluster:
         objects.put("pods", "p", "web", spec={"serviceAccountName": "app", "nodeName": "n1"})
 
     async def request(self, spec: Mapping[str, Any], name: str = "app") -> dict[str, Any]:
-        call = Call(info("serviceaccounts"), "token", "web", name, "create", User("admin"), query=(), headers={})
+        call = SubresourceRequest(
+            info("serviceaccounts"), "token", "web", name, "create", User("admin"), query=(), headers={}
+        )
         return await self.tokens.answerers["serviceaccounts", "token"](call, {"spec": dict(spec)})
 
     async def review(self, token: str, *audiences: str, **status: Any) -> dict[str, Any]:
-        call = Call(info("tokenreviews", "authentication.k8s.io"), "", "", "", "create", User("k"), (), {})
+        call = SubresourceRequest(
+            info("tokenreviews", "authentication.k8s.io"), "", "", "", "create", User("k"), (), {}
+        )
         body = {"spec": {"token": token, "audiences": list(audiences)}, "status": status}
         answer = await self.tokens.answerers["tokenreviews", ""](call, body)
         return dict(answer["status"])
@@ -588,7 +592,7 @@ class TestImpersonation:
 
 async def test_who_is_anonymous_on_an_open_path_is_not_remembered_for_others() -> None:
     chain = RequestAuthenticator([], TokenChain([]), anonymous_paths=frozenset({"/healthz"}))
-    remembered = RememberedIdentities(chain, ManualClock())
+    remembered = CachingAuthenticator(chain, ManualClock())
     headers = {"authorization": "Basic eDp5"}
     assert await remembered.authenticate(Credentials(headers, path="/healthz")) is ANONYMOUS
     with pytest.raises(StatusError):

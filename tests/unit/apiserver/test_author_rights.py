@@ -6,8 +6,8 @@ import pytest
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
-from apiserver.admission.policies.author_rights import AuthorRights
-from apiserver.ports import AccessDecision, AdmissionRequest, Attributes, Operation, User
+from apiserver.admission.policies.param_authorization import AuthorRights
+from apiserver.interfaces import AccessDecision, AdmissionRequest, Attributes, Operation, User
 from tests.unit.apiserver.memory_objects import MemoryObjects, info
 from tests.unit.apiserver.test_admission import parts
 

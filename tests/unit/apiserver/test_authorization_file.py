@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from apimachinery.cel.libraries.authorizer import Question
+from apimachinery.cel.libraries.authorizer import AuthorizationCheck
 from apiserver import options
-from apiserver.admission.policies.bindings import Answers
+from apiserver.admission.policies.cel_variables import AuthorizerCache
 from apiserver.authz import configuration, modes
-from apiserver.ports import AccessDecision, Attributes, AuthorizationFailed, User, decided
+from apiserver.interfaces import AccessDecision, Attributes, AuthorizerError, User, authorize_or_deny
 from component_base.flags import Values
 from tests.integration.https_server import Answer, HttpsServer, Request
 from tests.manual_clock import ManualClock
@@ -113,7 +113,7 @@ def values(*flags: str) -> Values:
     return options.declare().parse([*needed, *flags])
 
 
-def authorizer(folder: Path, *entries: dict[str, Any]) -> modes.ModeAuthorizer:
+def authorizer(folder: Path, *entries: dict[str, Any]) -> modes.UnionAuthorizer:
     path = folder / "authorization.json"
     path.write_bytes(content(*entries))
     return modes.build(values(f"--authorization-config={path}"), MemoryObjects(), ManualClock())
@@ -131,7 +131,7 @@ async def test_the_first_who_decides(tmp_path: Path, webhook: Callable[..., dict
     assert await found.authorize(read("other")) == (AccessDecision.ALLOW, "")
     assert await found.authorize(read("no", "pods")) == (AccessDecision.ALLOW, ""), "it is not asked"
     assert await found.authorize(read("broken")) == (AccessDecision.ALLOW, "")
-    with pytest.raises(AuthorizationFailed, match="both allow and deny"):
+    with pytest.raises(AuthorizerError, match="both allow and deny"):
         await found.authorize(read("both"))
 
 
@@ -140,22 +140,22 @@ async def test_failures(tmp_path: Path, webhook: Callable[..., dict[str, Any]]) 
     deaf = {"server": "https://127.0.0.1:1"}
     everybody = {"type": "AlwaysAllow", "name": "all"}
     strict = authorizer(tmp_path, webhook(**deaf, failurePolicy="Deny"), everybody)
-    with pytest.raises(AuthorizationFailed, match=refused) as caught:
+    with pytest.raises(AuthorizerError, match=refused) as caught:
         await strict.authorize(read("yes"))
     assert caught.value.verdict is AccessDecision.DENY
     alone = authorizer(tmp_path, webhook(**deaf))
-    with pytest.raises(AuthorizationFailed, match=refused) as caught:
+    with pytest.raises(AuthorizerError, match=refused) as caught:
         await alone.authorize(read("yes"))
     assert caught.value.verdict is AccessDecision.NO_OPINION
-    verdict, reason = await decided(alone, read("yes"))  # a right that a request needs besides its own
+    verdict, reason = await authorize_or_deny(alone, read("yes"))  # a right that a request needs besides its own
     assert verdict is AccessDecision.NO_OPINION
     assert "connection refused" in reason
-    answers, question = Answers(alone), Question(User("jane"), "get", resource="configmaps")
-    await answers.find_out(question)
+    answers, question = AuthorizerCache(alone), AuthorizationCheck(User("jane"), "get", resource="configmaps")
+    await answers.fetch_decision(question)
     assert "connection refused" in answers.ask(question).error, "what expressions of policies see"
     odd = "request.extra['a'][0] == 'b'"
     broken = authorizer(tmp_path, webhook(conditions=[odd], failurePolicy="Deny"), everybody)
-    with pytest.raises(AuthorizationFailed, match="resulted in error: no such key: a"):
+    with pytest.raises(AuthorizerError, match="resulted in error: no such key: a"):
         await broken.authorize(read("yes"))
     skipped = authorizer(tmp_path, webhook(conditions=[odd, "request.user == 'joe'"], failurePolicy="Deny"), everybody)
     assert await skipped.authorize(read("yes")) == (AccessDecision.ALLOW, ""), "one false condition is enough"

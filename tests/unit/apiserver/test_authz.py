@@ -5,14 +5,22 @@ from typing import Any
 import pytest
 
 from apimachinery.errors import StatusError
-from apiserver.admission.escalation import EscalationCheck
+from apiserver.admission.rbac_escalation import EscalationCheck
 from apiserver.authz import modes as authz
 from apiserver.authz.denial import forbidden
-from apiserver.authz.modes import ModeAuthorizer
-from apiserver.authz.rbac import gathered
+from apiserver.authz.modes import UnionAuthorizer
+from apiserver.authz.rbac import aggregated_rules
 from apiserver.authz.webhook import spec_of
-from apiserver.ports import ANONYMOUS, AccessDecision, AdmissionRequest, Attributes, Call, Operation, User
-from apiserver.tokens.access import LOCAL, OWN, access, check_spec, own_rules
+from apiserver.interfaces import (
+    ANONYMOUS,
+    AccessDecision,
+    AdmissionRequest,
+    Attributes,
+    Operation,
+    SubresourceRequest,
+    User,
+)
+from apiserver.tokens.reviews import LOCAL, OWN, access, check_spec, self_subject_rules_review
 from component_base.flags import FlagSet
 from tests.unit.apiserver.memory_objects import MemoryObjects, info
 
@@ -21,7 +29,7 @@ JANE = User("jane", ("dev", "system:authenticated"))
 NODE = User("system:node:n1", ("system:nodes", "system:authenticated"))
 
 
-def build(objects: MemoryObjects, modes: str = "Node,RBAC") -> ModeAuthorizer:
+def build(objects: MemoryObjects, modes: str = "Node,RBAC") -> UnionAuthorizer:
     flags = FlagSet("apiserver", "")
     authz.declare(flags)
     return authz.build(flags.parse_or_raise([f"--authorization-mode={modes}"]), objects)
@@ -33,7 +41,7 @@ def objects() -> MemoryObjects:
 
 
 @pytest.fixture
-def authorizer(objects: MemoryObjects) -> ModeAuthorizer:
+def authorizer(objects: MemoryObjects) -> UnionAuthorizer:
     return build(objects)
 
 
@@ -55,26 +63,26 @@ def user(name: str) -> dict[str, str]:
     return {"kind": "User", "apiGroup": RBAC, "name": name}
 
 
-async def allowed(authorizer: ModeAuthorizer, who: User, verb: str, resource: str = "pods", **more: str) -> bool:
+async def allowed(authorizer: UnionAuthorizer, who: User, verb: str, resource: str = "pods", **more: str) -> bool:
     verdict, _ = await authorizer.authorize(Attributes(who, verb, resource=resource, **more))
     return verdict is AccessDecision.ALLOW
 
 
 class TestRbac:
-    async def test_nothing_is_allowed_by_itself(self, authorizer: ModeAuthorizer) -> None:
+    async def test_nothing_is_allowed_by_itself(self, authorizer: UnionAuthorizer) -> None:
         assert not await allowed(authorizer, JANE, "get", namespace="web")
 
-    async def test_masters_are_never_asked(self, authorizer: ModeAuthorizer) -> None:
+    async def test_masters_are_never_asked(self, authorizer: UnionAuthorizer) -> None:
         assert await allowed(authorizer, User("root", ("system:masters",)), "delete", "secrets", namespace="web")
 
-    async def test_a_role_counts_in_its_namespace(self, objects: MemoryObjects, authorizer: ModeAuthorizer) -> None:
+    async def test_a_role_counts_in_its_namespace(self, objects: MemoryObjects, authorizer: UnionAuthorizer) -> None:
         grant(objects, "reader", user("jane"), rule("get list", "pods"), namespace="web")
         assert await allowed(authorizer, JANE, "get", namespace="web", name="p")
         assert not await allowed(authorizer, JANE, "get", namespace="other", name="p")
         assert not await allowed(authorizer, JANE, "list")
         assert not await allowed(authorizer, JANE, "get", namespace="web", subresource="log")
 
-    async def test_groups_and_accounts(self, objects: MemoryObjects, authorizer: ModeAuthorizer) -> None:
+    async def test_groups_and_accounts(self, objects: MemoryObjects, authorizer: UnionAuthorizer) -> None:
         grant(objects, "g", {"kind": "Group", "name": "dev"}, rule("*", "deployments/scale", "apps"))
         grant(objects, "s", {"kind": "ServiceAccount", "name": "app"}, rule("get", "*/log"), namespace="web")
         account = User("system:serviceaccount:web:app")
@@ -83,7 +91,7 @@ class TestRbac:
         assert await allowed(authorizer, account, "get", namespace="web", subresource="log")
         assert not await allowed(authorizer, JANE, "get", namespace="web", subresource="log")
 
-    async def test_names_and_paths(self, objects: MemoryObjects, authorizer: ModeAuthorizer) -> None:
+    async def test_names_and_paths(self, objects: MemoryObjects, authorizer: UnionAuthorizer) -> None:
         named = rule("get", "configmaps", resourceNames=["one"])
         paths = {"verbs": ["get"], "nonResourceURLs": ["/healthz", "/debug/*"]}
         grant(objects, "r", user("jane"), named, paths)
@@ -94,7 +102,7 @@ class TestRbac:
             verdict, _ = await authorizer.authorize(Attributes(JANE, "get", path=path))
             assert (verdict is AccessDecision.ALLOW) is expected, path
 
-    async def test_rights_end_with_role_and_binding(self, objects: MemoryObjects, authorizer: ModeAuthorizer) -> None:
+    async def test_rights_end_with_role_and_binding(self, objects: MemoryObjects, authorizer: UnionAuthorizer) -> None:
         grant(objects, "reader", user("jane"), rule("get", "pods"))
         assert await allowed(authorizer, JANE, "get")
         objects.put("clusterroles", "reader", group=RBAC, rules=[])
@@ -104,13 +112,13 @@ class TestRbac:
         await objects.delete(info("clusterrolebindings", RBAC), "", "reader")
         assert not await allowed(authorizer, JANE, "get")
 
-    async def test_a_missing_role_is_named(self, objects: MemoryObjects, authorizer: ModeAuthorizer) -> None:
+    async def test_a_missing_role_is_named(self, objects: MemoryObjects, authorizer: UnionAuthorizer) -> None:
         grant(objects, "reader", user("jane"), rule("get", "pods"))
         await objects.delete(info("clusterroles", RBAC), "", "reader")
         _, reason = await authorizer.authorize(Attributes(JANE, "get", resource="pods"))
         assert reason == 'RBAC: clusterrole.rbac.authorization.k8s.io "reader" not found'
 
-    async def test_why_something_is_allowed(self, objects: MemoryObjects, authorizer: ModeAuthorizer) -> None:
+    async def test_why_something_is_allowed(self, objects: MemoryObjects, authorizer: UnionAuthorizer) -> None:
         grant(objects, "r", {"kind": "ServiceAccount", "name": "app"}, rule("get", "pods"), namespace="web")
         account = User("system:serviceaccount:web:app")
         _, reason = await authorizer.authorize(Attributes(account, "get", resource="pods", namespace="web"))
@@ -170,17 +178,17 @@ class TestNodes:
         ],
     )
     async def test_reads_what_its_pods_need(
-        self, authorizer: ModeAuthorizer, verb: str, resource: str, name: str, expected: bool
+        self, authorizer: UnionAuthorizer, verb: str, resource: str, name: str, expected: bool
     ) -> None:
         assert await allowed(authorizer, NODE, verb, resource, namespace="web", name=name) is expected
 
-    async def test_follows_claims_to_volumes(self, authorizer: ModeAuthorizer) -> None:
+    async def test_follows_claims_to_volumes(self, authorizer: UnionAuthorizer) -> None:
         assert await allowed(authorizer, NODE, "get", "persistentvolumes", name="pv1")
         assert await allowed(authorizer, NODE, "get", "secrets", namespace="storage", name="mount")
         other = User("system:node:n2", NODE.groups)
         assert not await allowed(authorizer, other, "get", "persistentvolumes", name="pv1")
 
-    async def test_rights_end_with_the_pod(self, objects: MemoryObjects, authorizer: ModeAuthorizer) -> None:
+    async def test_rights_end_with_the_pod(self, objects: MemoryObjects, authorizer: UnionAuthorizer) -> None:
         assert await allowed(authorizer, NODE, "get", "secrets", namespace="web", name="tls")
         await objects.delete(info("pods"), "web", "mine")
         verdict, reason = await authorizer.authorize(
@@ -189,12 +197,12 @@ class TestNodes:
         assert verdict is AccessDecision.NO_OPINION
         assert reason == "no relationship found between node 'n1' and this object"
 
-    async def test_mirror_pods_give_nothing(self, objects: MemoryObjects, authorizer: ModeAuthorizer) -> None:
+    async def test_mirror_pods_give_nothing(self, objects: MemoryObjects, authorizer: UnionAuthorizer) -> None:
         spec = {"nodeName": "n1", "volumes": [{"name": "v", "secret": {"secretName": "loot"}}]}
         objects.put("pods", "m", "web", metadata={"annotations": {"kubernetes.io/config.mirror": "x"}}, spec=spec)
         assert not await allowed(authorizer, NODE, "get", "secrets", namespace="web", name="loot")
 
-    async def test_tokens_only_of_accounts_of_its_pods(self, authorizer: ModeAuthorizer) -> None:
+    async def test_tokens_only_of_accounts_of_its_pods(self, authorizer: UnionAuthorizer) -> None:
         for name, expected in (("a", True), ("b", False)):
             answer = await allowed(
                 authorizer, NODE, "create", "serviceaccounts", subresource="token", namespace="web", name=name
@@ -225,11 +233,11 @@ class TestNodes:
         ],
     )
     async def test_about_itself(
-        self, authorizer: ModeAuthorizer, verb: str, resource: str, more: dict[str, str], expected: bool
+        self, authorizer: UnionAuthorizer, verb: str, resource: str, more: dict[str, str], expected: bool
     ) -> None:
         assert await allowed(authorizer, NODE, verb, resource, **more) is expected
 
-    async def test_a_name_alone_makes_no_node(self, authorizer: ModeAuthorizer) -> None:
+    async def test_a_name_alone_makes_no_node(self, authorizer: UnionAuthorizer) -> None:
         assert not await allowed(authorizer, User("system:node:n1"), "get", "nodes", name="n1")
 
 
@@ -259,7 +267,7 @@ class TestEscalation:
         obj = {"metadata": {"name": "new", "namespace": "web"}, **obj}
         return AdmissionRequest(operation, info(plural, RBAC), "", "web", "new", obj, old, who)
 
-    async def check(self, authorizer: ModeAuthorizer, request: AdmissionRequest) -> str:
+    async def check(self, authorizer: UnionAuthorizer, request: AdmissionRequest) -> str:
         assert authorizer.rbac is not None
         try:
             await EscalationCheck(authorizer, authorizer.rbac).validate(request)
@@ -267,7 +275,7 @@ class TestEscalation:
             return error.message
         return ""
 
-    async def test_gives_away_what_it_holds(self, objects: MemoryObjects, authorizer: ModeAuthorizer) -> None:
+    async def test_gives_away_what_it_holds(self, objects: MemoryObjects, authorizer: UnionAuthorizer) -> None:
         grant(objects, "r", user("jane"), rule("get list", "pods pods/log"), namespace="web")
         assert not await self.check(authorizer, self.request("roles", {"rules": [rule("get", "pods")]}))
         message = await self.check(authorizer, self.request("roles", {"rules": [rule("get list delete", "pods")]}))
@@ -277,7 +285,7 @@ class TestEscalation:
             '{APIGroups:[""], Resources:["pods"], Verbs:["delete"]}'
         )
 
-    async def test_bindings_give_the_role_they_name(self, objects: MemoryObjects, authorizer: ModeAuthorizer) -> None:
+    async def test_bindings_give_the_role_they_name(self, objects: MemoryObjects, authorizer: UnionAuthorizer) -> None:
         objects.put("clusterroles", "admin", group=RBAC, rules=[rule("*", "*", "*")])
         reference = {"roleRef": {"apiGroup": RBAC, "kind": "ClusterRole", "name": "admin"}, "subjects": []}
         assert "not currently held" in await self.check(authorizer, self.request("rolebindings", reference))
@@ -285,7 +293,7 @@ class TestEscalation:
         grant(objects, "binder", user("jane"), bind)
         assert not await self.check(authorizer, self.request("rolebindings", reference))
 
-    async def test_who_may_escalate_or_is_master(self, objects: MemoryObjects, authorizer: ModeAuthorizer) -> None:
+    async def test_who_may_escalate_or_is_master(self, objects: MemoryObjects, authorizer: UnionAuthorizer) -> None:
         request = self.request("roles", {"rules": [rule("*", "*", "*")]})
         assert await self.check(authorizer, request)
         request.user = User("root", ("system:masters",))
@@ -296,7 +304,7 @@ class TestEscalation:
 
     @pytest.mark.parametrize(("verb", "is_allowed"), [("patch", True), ("update", True), ("create", False)])
     async def test_the_right_to_escalate_one_role_counts_if_the_path_names_it(
-        self, objects: MemoryObjects, authorizer: ModeAuthorizer, verb: str, is_allowed: bool
+        self, objects: MemoryObjects, authorizer: UnionAuthorizer, verb: str, is_allowed: bool
     ) -> None:
         request = self.request("roles", {"rules": [rule("get", "pods")]})
         request.verb = verb
@@ -305,7 +313,7 @@ class TestEscalation:
         grant(objects, "e", user("jane"), rule("escalate", "roles", RBAC, resourceNames=["new"]))
         assert (not await self.check(authorizer, request)) is is_allowed
 
-    async def test_aggregation_gathers_everything(self, authorizer: ModeAuthorizer) -> None:
+    async def test_aggregation_gathers_everything(self, authorizer: UnionAuthorizer) -> None:
         aggregation = {"aggregationRule": {"clusterRoleSelectors": [{"matchLabels": {"a": "b"}}]}}
         request = self.request("clusterroles", aggregation)
         request.namespace = ""
@@ -313,10 +321,10 @@ class TestEscalation:
 
 
 class TestReviews:
-    def call(self, plural: str, namespace: str = "", who: User = JANE) -> Call:
-        return Call(info(plural, "authorization.k8s.io"), "", namespace, "", "create", who, (), {})
+    def call(self, plural: str, namespace: str = "", who: User = JANE) -> SubresourceRequest:
+        return SubresourceRequest(info(plural, "authorization.k8s.io"), "", namespace, "", "create", who, (), {})
 
-    async def test_about_somebody(self, objects: MemoryObjects, authorizer: ModeAuthorizer) -> None:
+    async def test_about_somebody(self, objects: MemoryObjects, authorizer: UnionAuthorizer) -> None:
         grant(objects, "reader", user("jane"), rule("get", "pods"))
         spec = {"user": "jane", "resourceAttributes": {"verb": "get", "resource": "pods"}}
         call = self.call("subjectaccessreviews")
@@ -327,7 +335,7 @@ class TestReviews:
         assert answer["status"] == {"allowed": False}
 
     async def test_a_question_without_a_resource_is_none_about_a_path(
-        self, objects: MemoryObjects, authorizer: ModeAuthorizer
+        self, objects: MemoryObjects, authorizer: UnionAuthorizer
     ) -> None:
         grant(objects, "paths", user("jane"), {"verbs": ["get"], "nonResourceURLs": ["*"]})
         grant(objects, "objects", user("jane"), rule("list", "*"), rule("watch", "*", resourceNames=["one"]))
@@ -337,7 +345,7 @@ class TestReviews:
                 answer = await access(authorizer, OWN, call, {"spec": {about: {"verb": verb}}})
                 assert answer["status"]["allowed"] is (verb == only)
 
-    async def test_the_value_of_a_requirement_is_one_value(self, authorizer: ModeAuthorizer) -> None:
+    async def test_the_value_of_a_requirement_is_one_value(self, authorizer: UnionAuthorizer) -> None:
         async def may_list(*fields: tuple[str, str]) -> bool:
             selector = {"requirements": [{"key": key, "operator": "In", "values": [value]} for key, value in fields]}
             spec = {"resourceAttributes": {"verb": "list", "resource": "pods", "fieldSelector": selector}}
@@ -362,25 +370,27 @@ class TestReviews:
         spec = {"user": "jane", "extra": {"example.org/Team": ["a"]}}
         for known in (labels, [*labels, {"key": "d", "operator": "OfALaterRelease"}]):
             body = {"spec": {**spec, "resourceAttributes": {**about, "labelSelector": {"requirements": known}}}}
-            await access(ModeAuthorizer([Noting()]), "SubjectAccessReview", self.call("subjectaccessreviews"), body)
+            await access(UnionAuthorizer([Noting()]), "SubjectAccessReview", self.call("subjectaccessreviews"), body)
         assert asked == [{**spec, "resourceAttributes": {**about, "labelSelector": {"requirements": labels}}}] * 2
 
-    async def test_needs_a_subject_and_a_question(self, authorizer: ModeAuthorizer) -> None:
+    async def test_needs_a_subject_and_a_question(self, authorizer: UnionAuthorizer) -> None:
         with pytest.raises(StatusError) as caught:
             await access(authorizer, "SubjectAccessReview", self.call("subjectaccessreviews"), {"spec": {}})
         assert caught.value.code == 422
         assert [cause["field"] for cause in caught.value.causes] == ["spec.resourceAttributes", "spec.user"]
 
-    async def test_local_ones_stay_in_their_namespace(self, authorizer: ModeAuthorizer) -> None:
+    async def test_local_ones_stay_in_their_namespace(self, authorizer: UnionAuthorizer) -> None:
         spec = {"user": "jane", "resourceAttributes": {"verb": "get", "resource": "pods", "namespace": "b"}}
         call = self.call("localsubjectaccessreviews", "a")
         with pytest.raises(StatusError, match=r"must match metadata\.namespace"):
             await access(authorizer, LOCAL, call, {"spec": spec})
 
-    async def test_lists_what_one_may_do(self, objects: MemoryObjects, authorizer: ModeAuthorizer) -> None:
+    async def test_lists_what_one_may_do(self, objects: MemoryObjects, authorizer: UnionAuthorizer) -> None:
         grant(objects, "r", user("jane"), rule("get", "pods"), namespace="web")
         grant(objects, "c", user("jane"), {"verbs": ["get"], "nonResourceURLs": ["/version"]})
-        answer = await own_rules(authorizer, self.call("selfsubjectrulesreviews"), {"spec": {"namespace": "web"}})
+        answer = await self_subject_rules_review(
+            authorizer, self.call("selfsubjectrulesreviews"), {"spec": {"namespace": "web"}}
+        )
         assert answer["status"] == {
             "resourceRules": [{"verbs": ["get"], "apiGroups": [""], "resources": ["pods"]}],
             "nonResourceRules": [{"verbs": ["get"], "nonResourceURLs": ["/version"]}],
@@ -393,7 +403,7 @@ def test_an_aggregated_role_has_the_rules_of_one_selector_after_the_other() -> N
     roles = [{"metadata": {"name": n, "labels": {"part": p}}, "rules": [{"verbs": [n]}]} for n, p in named.items()]
     selectors = [{"matchLabels": {"part": part}} for part in ("first", "second")]
     whole = {"metadata": {"name": "all"}, "aggregationRule": {"clusterRoleSelectors": selectors}}
-    assert gathered(whole, roles) == [{"verbs": ["b"]}, {"verbs": ["a"]}]
+    assert aggregated_rules(whole, roles) == [{"verbs": ["b"]}, {"verbs": ["a"]}]
 
 
 def test_modes_are_checked(objects: MemoryObjects) -> None:

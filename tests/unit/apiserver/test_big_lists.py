@@ -12,13 +12,13 @@ import pytest
 from apimachinery import protobuf
 from apimachinery.resources import ResourceInfo
 from apiserver.catalog import Catalog
-from apiserver.request.exchange import Exchange, as_yaml
-from apiserver.request.head import JSON, PROTOBUF, YAML, Representation
+from apiserver.request.exchange import HttpExchange, as_yaml
+from apiserver.request.request_info import JSON, PROTOBUF, YAML, Representation
 from apiserver.storage import encoding
-from apiserver.storage.cache import CacheEntry
 from apiserver.storage.encoding import Indexer
-from apiserver.storage.listing import Page
-from apiserver.verbs.list import answer_page
+from apiserver.storage.listing import ListPage
+from apiserver.storage.watch_cache import CacheEntry
+from apiserver.verbs.list import send_page
 from apiserver.verbs.render import STORED_BATCH_BYTES, Renderer
 from tests.manual_clock import ManualClock
 
@@ -31,14 +31,14 @@ def info_of(group: str, version: str, kind: str) -> ResourceInfo:
     return found
 
 
-def page_of(count: int) -> Page:
+def page_of(count: int) -> ListPage:
     indexer, entries = Indexer(), []
     for number in range(count):
         metadata = {"name": f"m-{number:05}", "namespace": "a"}
         value = {"kind": "ConfigMap", "apiVersion": "v1", "metadata": metadata, "data": {"text": "line\n" * 200}}
         data = encoding.with_revision(encoding.for_storage(value), number + 1)
         entries.append(CacheEntry(f"a/m-{number:05}", data, number + 1, indexer.summary(data)))
-    return Page(entries, count + 1)
+    return ListPage(entries, count + 1)
 
 
 def untyped(entry: CacheEntry) -> dict[str, Any]:
@@ -48,7 +48,7 @@ def untyped(entry: CacheEntry) -> dict[str, Any]:
     return found
 
 
-def plain_list(page: Page) -> dict[str, Any]:
+def plain_list(page: ListPage) -> dict[str, Any]:
     items = [{"metadata": found.pop("metadata"), **found} for found in map(untyped, page.entries)]
     head = {"kind": "ConfigMapList", "apiVersion": "v1", "metadata": {"resourceVersion": str(page.revision)}}
     return {**head, "items": items}
@@ -62,7 +62,7 @@ class Asked:
         scope = {"method": method, "path": "/api/v1/namespaces/a/configmaps", "headers": lines, "query_string": b""}
         self.head: dict[bytes, bytes] = {}
         self.pieces: list[bytes] = []
-        self.exchange = Exchange(scope, self._receive, self._send)
+        self.exchange = HttpExchange(scope, self._receive, self._send)
 
     async def _receive(self) -> dict[str, Any]:
         raise AssertionError("a list has no body to read")
@@ -73,15 +73,15 @@ class Asked:
         elif message["body"]:
             self.pieces.append(bytes(message["body"]))
 
-    async def list(self, page: Page) -> bytes:
+    async def list(self, page: ListPage) -> bytes:
         self.exchange.choose()
         info = info_of("", "v1", "ConfigMap")
-        await answer_page(_Core(), self.exchange, info, page)  # type: ignore[arg-type]
+        await send_page(_Core(), self.exchange, info, page)  # type: ignore[arg-type]
         return b"".join(self.pieces)
 
 
 class _Core:
-    def renderer(self, exchange: Exchange, info: ResourceInfo) -> Renderer:
+    def renderer(self, exchange: HttpExchange, info: ResourceInfo) -> Renderer:
         return Renderer(info, exchange.representation, "", ManualClock())
 
 

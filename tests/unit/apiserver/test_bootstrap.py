@@ -10,10 +10,10 @@ from apimachinery.decode import decode_value
 from apiserver import bootstrap
 from apiserver.authn import options as authn
 from apiserver.authz import modes as authz
-from apiserver.authz.rbac import Aggregator
+from apiserver.authz.rbac import ClusterRoleAggregationController
 from apiserver.authz.roles.cluster import CLUSTER_ROLES
 from apiserver.authz.roles.namespaces import CONTROLLER_ROLES
-from apiserver.ports import ANONYMOUS, AccessDecision, Attributes, User
+from apiserver.interfaces import ANONYMOUS, AccessDecision, Attributes, User
 from component_base.flags import FlagSet, Values
 from component_base.pki import CertificateAuthority
 from tests.unit.apiserver.memory_objects import MemoryObjects, info
@@ -157,7 +157,7 @@ async def test_tells_extension_servers_whom_to_believe(tmp_path: Path) -> None:
 
 
 async def test_aggregated_roles_gather_rules(objects: MemoryObjects) -> None:
-    await Aggregator(objects, objects.clock).gather()
+    await ClusterRoleAggregationController(objects, objects.clock).gather()
     view = objects.get(info("clusterroles", RBAC), "", "view")
     admin = objects.get(info("clusterroles", RBAC), "", "admin")
     assert view is not None
@@ -167,13 +167,13 @@ async def test_aggregated_roles_gather_rules(objects: MemoryObjects) -> None:
     extra = {"verbs": ["get"], "apiGroups": ["example.com"], "resources": ["widgets"]}
     labels = {"labels": {f"{RBAC}/aggregate-to-view": "true"}}
     objects.put("clusterroles", "widgets", group=RBAC, metadata=labels, rules=[extra])
-    await Aggregator(objects, objects.clock).gather()
+    await ClusterRoleAggregationController(objects, objects.clock).gather()
     for name in ("view", "edit", "admin"):
         role = objects.get(info("clusterroles", RBAC), "", name)
         assert role is not None
         assert extra in role["rules"]
     before = objects.writes
-    await Aggregator(objects, objects.clock).gather()
+    await ClusterRoleAggregationController(objects, objects.clock).gather()
     assert objects.writes == before
 
 
@@ -183,7 +183,7 @@ async def test_roles_that_aggregate_each_other_come_to_rest_and_lose_what_is_tak
         aggregation = {"clusterRoleSelectors": [{"matchLabels": {"is": one}} for one in selected]}
         labels, rules = {"labels": {"is": name}}, [{"verbs": [name]}]
         objects.put("clusterroles", name, group=RBAC, metadata=labels, rules=rules, aggregationRule=aggregation)
-    aggregator = Aggregator(objects, objects.clock)
+    aggregator = ClusterRoleAggregationController(objects, objects.clock)
     for rules in ([{"verbs": ["get"]}, {"verbs": ["list"]}], [{"verbs": ["get"]}]):
         objects.put("clusterroles", "plain", group=RBAC, metadata={"labels": {"is": "plain"}}, rules=rules)
         await aggregator.gather()
@@ -198,7 +198,7 @@ async def test_requests_are_served_while_many_roles_are_aggregated() -> None:
     for name in range(10):
         labels = {"labels": {"a": "b"}}
         objects.put("clusterroles", f"r{name}", group=RBAC, metadata=labels, aggregationRule=aggregation)
-    task, turns = asyncio.ensure_future(Aggregator(objects, objects.clock).gather()), 0
+    task, turns = asyncio.ensure_future(ClusterRoleAggregationController(objects, objects.clock).gather()), 0
     while not task.done():
         turns += 1
         await asyncio.sleep(0)
@@ -218,7 +218,7 @@ async def test_requests_are_served_while_many_roles_are_aggregated() -> None:
 async def test_only_roles_that_take_part_have_all_gathered_again(
     objects: MemoryObjects, name: str, role: dict[str, Any], matters: bool
 ) -> None:
-    aggregator = Aggregator(objects, objects.clock)
+    aggregator = ClusterRoleAggregationController(objects, objects.clock)
     await aggregator.gather()
     aggregator._changed.clear()
     objects.put("clusterroles", name, group=RBAC, **role)

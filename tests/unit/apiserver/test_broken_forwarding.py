@@ -9,7 +9,7 @@ import pytest
 
 from apiserver.proxy.forward import relay, request_to
 from apiserver.proxy.target import ProxyTarget
-from serving.host import HttpServer
+from serving.http_server import HttpServer
 
 
 @pytest.mark.parametrize("headers", [{}, {"content-length": "10"}])

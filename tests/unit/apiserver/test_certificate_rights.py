@@ -8,7 +8,7 @@ import pytest
 
 from apimachinery import Obj, timestamps
 from apiserver.admission.chain import Chain
-from apiserver.ports import AdmissionRequest, Operation
+from apiserver.interfaces import AdmissionRequest, Operation
 from tests.manual_clock import ManualClock
 from tests.pod_signer import NAME
 from tests.unit.apiserver.memory_objects import START, MemoryObjects

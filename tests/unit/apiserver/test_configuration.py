@@ -3,7 +3,7 @@
 import asyncio
 from pathlib import Path
 
-from apiserver.configuration import PAUSE_SECONDS, FollowedFile
+from apiserver.config_reload import DEBOUNCE_SECONDS, ReloadableFile
 from tests.manual_clock import ManualClock
 
 
@@ -18,13 +18,13 @@ async def test_a_manifest_that_is_removed_and_written_again_is_never_missed(tmp_
             await asyncio.sleep(0)
 
     file.write_text("a")
-    following = asyncio.ensure_future(FollowedFile("flag", str(tmp_path), "test", clock).run(use))
+    following = asyncio.ensure_future(ReloadableFile("flag", str(tmp_path), "test", clock).run(use))
     await turns()
     file.unlink()
     await turns()
     file.write_text("b")
     await turns()
-    clock.advance(PAUSE_SECONDS)
+    clock.advance(DEBOUNCE_SECONDS)
     await turns()
     assert used == [b'{"policy.yaml":"b"}']
     following.cancel()

@@ -8,9 +8,9 @@ from collections.abc import Sequence
 import orjson
 import pytest
 
-from apiserver.storage.cache import Change, ResourceCache
-from apiserver.storage.converted import BATCH, ConvertedCache
+from apiserver.storage.conversion_cache import BATCH, ConvertedCache
 from apiserver.storage.encoding import Indexer
+from apiserver.storage.watch_cache import Change, ResourceCache
 
 
 def value(name: str, version: str = "v1") -> bytes:

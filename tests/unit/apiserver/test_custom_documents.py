@@ -8,13 +8,13 @@ import orjson
 
 from apimachinery import Obj
 from apiserver.catalog import Catalog
-from apiserver.extensions.kinds import Definition
-from apiserver.openapi import custom, documents
+from apiserver.extensions.crd_registry import ServedCRD
+from apiserver.openapi import crd_schemas, documents
 from apiserver.openapi.schemas import V2, V3
-from kinds import writing
+from kinds import write_strategy
 
 
-def definition(schema: Obj | None, generation: int = 1, **version: Any) -> Definition:
+def definition(schema: Obj | None, generation: int = 1, **version: Any) -> ServedCRD:
     one = {"name": "v1", "served": True, "storage": True, **version}
     if schema is not None:
         one["schema"] = {"openAPIV3Schema": schema}
@@ -24,15 +24,15 @@ def definition(schema: Obj | None, generation: int = 1, **version: Any) -> Defin
         "spec": {"group": "a.example.com", "scope": "Namespaced", "names": names, "versions": [one]},
         "status": {"acceptedNames": names},
     }
-    return Definition(obj, orjson.dumps(obj))
+    return ServedCRD(obj, orjson.dumps(obj))
 
 
 def described(schema: Obj | None, dialect: int) -> Obj:
-    return custom.definitions(definition(schema).resources["v1"], dialect)["com.example.a.v1.Thing"]
+    return crd_schemas.definitions(definition(schema).resources["v1"], dialect)["com.example.a.v1.Thing"]
 
 
 def test_models_are_named_after_the_reversed_group_and_say_their_kind() -> None:
-    found = custom.definitions(definition({"type": "object"}).resources["v1"], V3)
+    found = crd_schemas.definitions(definition({"type": "object"}).resources["v1"], V3)
     assert set(found) == {"com.example.a.v1.Thing", "com.example.a.v1.ThingList"}
     assert found["com.example.a.v1.ThingList"]["properties"]["items"]["items"] == {
         "$ref": "#/components/schemas/com.example.a.v1.Thing"
@@ -105,7 +105,7 @@ def test_deprecation_points_to_a_better_version() -> None:
     ]
     obj = orjson.loads(made.data)
     obj["spec"]["versions"] = versions
-    made = Definition(obj, orjson.dumps(obj))
+    made = ServedCRD(obj, orjson.dumps(obj))
     assert {name: one.deprecation for name, one in made.versions.items()} == {
         "v1alpha1": "a.example.com/v1alpha1 Thing is deprecated; use a.example.com/v1beta2 Thing",
         "v1beta1": "go away",
@@ -120,5 +120,5 @@ def test_new_objects_have_the_default_status_and_never_the_one_that_was_sent() -
     schema = {"type": "object", "properties": {"status": status}}
     info = definition(schema, subresources={"status": {}}).resources["v1"]
     obj: Obj = {"apiVersion": "a.example.com/v1", "kind": "Thing", "metadata": {}, "status": {"phase": "Done"}}
-    writing.prepare_create(info, obj)
+    write_strategy.prepare_create(info, obj)
     assert obj["status"] == {"phase": "Pending"}

@@ -10,8 +10,8 @@ from typing import Any
 import orjson
 import pytest
 
-from apiserver.dashboard import front
-from apiserver.dashboard.front import Front
+from apiserver.dashboard import middleware as front
+from apiserver.dashboard.middleware import DashboardMiddleware
 from tests.waiting import SECONDS
 
 TOKEN = "eyJhbGciOi.eyJpc3MiOi.c2lnbmF0dXJl"
@@ -30,7 +30,12 @@ class Cluster:
 
 
 async def ask(
-    front: Front, method: str, path: str, headers: Mapping[str, str] | None = None, body: bytes = b"", **extensions: Any
+    front: DashboardMiddleware,
+    method: str,
+    path: str,
+    headers: Mapping[str, str] | None = None,
+    body: bytes = b"",
+    **extensions: Any,
 ) -> tuple[int, dict[str, str], bytes]:
     raw = [(name.encode(), value.encode()) for name, value in (headers or {}).items()]
     scope = {"type": "http", "method": method, "path": path, "raw_path": path.encode(), "headers": raw}
@@ -47,7 +52,7 @@ async def ask(
     return sent[0]["status"], head, b"".join(one.get("body", b"") for one in sent[1:])
 
 
-async def log_in(front: Front) -> dict[str, str]:
+async def log_in(front: DashboardMiddleware) -> dict[str, str]:
     """The headers that the page sends after the login."""
     headers = {"content-type": "application/json"}
     status, answered, body = await ask(front, "POST", "/ui/session", headers, orjson.dumps({"token": TOKEN}))
@@ -58,7 +63,7 @@ async def log_in(front: Front) -> dict[str, str]:
 
 
 async def test_a_session_asks_with_the_token_and_nothing_else_that_says_who() -> None:
-    front = Front(cluster := Cluster())
+    front = DashboardMiddleware(cluster := Cluster())
     headers = await log_in(front)
     assert TOKEN not in str(headers)
     headers |= {"authorization": "Bearer other", "accept": "text/plain"}
@@ -72,7 +77,7 @@ async def test_a_session_asks_with_the_token_and_nothing_else_that_says_who() ->
 
 
 async def test_neither_half_of_a_session_is_enough() -> None:
-    front = Front(cluster := Cluster())
+    front = DashboardMiddleware(cluster := Cluster())
     headers, others = await log_in(front), await log_in(front)
     for half in (
         {"cookie": headers["cookie"]},
@@ -86,7 +91,7 @@ async def test_neither_half_of_a_session_is_enough() -> None:
 
 
 async def test_sockets_bring_the_key_as_a_protocol() -> None:
-    front = Front(cluster := Cluster())
+    front = DashboardMiddleware(cluster := Cluster())
     headers = await log_in(front)
     offered = f"v5.channel.k8s.io, key.dashboard.skiff.{headers['skiff-dashboard-key']}"
     sent = {"cookie": headers["cookie"], "sec-websocket-protocol": offered}
@@ -107,7 +112,7 @@ async def test_sockets_bring_the_key_as_a_protocol() -> None:
     ],
 )
 async def test_what_is_no_log_in_is_refused(headers: dict[str, str], body: bytes, why: str) -> None:
-    status, answered, sent = await ask(Front(Cluster()), "POST", "/ui/session", headers, body)
+    status, answered, sent = await ask(DashboardMiddleware(Cluster()), "POST", "/ui/session", headers, body)
     assert (status, "set-cookie" in answered) == (400, False)
     assert why in orjson.loads(sent)["message"]
 
@@ -126,12 +131,12 @@ async def test_a_log_in_that_never_ends_is_refused(monkeypatch: pytest.MonkeyPat
     headers = [(b"content-type", b"application/json")]
     scope = {"type": "http", "method": "POST", "path": "/ui/session", "headers": headers}
     async with asyncio.timeout(SECONDS):
-        await Front(Cluster())(scope, receive, send)
+        await DashboardMiddleware(Cluster())(scope, receive, send)
     assert (sent[0]["status"], b"did not end" in sent[1]["body"]) == (400, True)
 
 
 async def test_every_page_has_a_nonce_of_its_own() -> None:
-    front = Front(Cluster())
+    front = DashboardMiddleware(Cluster())
     pages = [await ask(front, "GET", "/ui/") for _ in range(2)]
     nonces = set()
     for _, headers, body in pages:
@@ -143,7 +148,7 @@ async def test_every_page_has_a_nonce_of_its_own() -> None:
 
 
 async def test_only_the_files_of_the_page_are_served() -> None:
-    front = Front(cluster := Cluster())
+    front = DashboardMiddleware(cluster := Cluster())
     status, headers, _ = await ask(front, "GET", "/ui/main.js", {"accept-encoding": "gzip"})
     assert (status, headers["content-encoding"]) == (200, "gzip")
     assert (await ask(front, "GET", "/ui/main.js", {"if-none-match": headers["etag"]}))[0] == 304
@@ -157,18 +162,18 @@ async def test_only_the_files_of_the_page_are_served() -> None:
 
 
 def test_tokens_are_sealed_anew_each_time() -> None:
-    assert len({front.begin(TOKEN) for _ in range(3)}) == 3
+    assert len({front.create_session(TOKEN) for _ in range(3)}) == 3
 
 
 def test_the_modules_of_the_page_export_what_others_import() -> None:
     exported: dict[str, set[str]] = {}
-    for path in front.FOLDER.rglob("*.js"):
+    for path in front.STATIC_DIRECTORY.rglob("*.js"):
         text = path.read_text()
         names = set(re.findall(r"^export (?:async )?(?:const|let|class|function\*?) (\w+)", text, re.MULTILINE))
         for several in re.findall(r"export\s*\{([^}]*)\}", text):
             names |= {one.split(" as ")[-1].strip() for one in several.split(",")}
-        exported[path.relative_to(front.FOLDER).as_posix()] = names
-    for path in front.FOLDER.glob("*.js"):
+        exported[path.relative_to(front.STATIC_DIRECTORY).as_posix()] = names
+    for path in front.STATIC_DIRECTORY.glob("*.js"):
         for wanted, module in re.findall(r"import\s*\{([^}]*)\}\s*from\s*\"\./([^\"]+)\"", path.read_text()):
             names = {one.split(" as ")[0].strip() for one in wanted.split(",")} - {""}
             assert names <= exported[module], f"{path.name}: {module} lacks {names - exported[module]}"
@@ -176,7 +181,11 @@ def test_the_modules_of_the_page_export_what_others_import() -> None:
 
 def test_the_sources_that_the_page_names_are_there() -> None:
     """The map tells people where to read."""
-    root = front.FOLDER.parents[2]
-    named = {name for page in front.FOLDER.glob("*.js") for name in re.findall(r'"([a-z_/]+\.py)"', page.read_text())}
+    root = front.STATIC_DIRECTORY.parents[2]
+    named = {
+        name
+        for page in front.STATIC_DIRECTORY.glob("*.js")
+        for name in re.findall(r'"([a-z_/]+\.py)"', page.read_text())
+    }
     assert len(named) > 20
     assert [name for name in sorted(named) if not (root / name).is_file()] == []

@@ -3,8 +3,8 @@
 from types import SimpleNamespace
 from typing import Any
 
-from apiserver.extensions.keeper import Keeper
-from apiserver.storage.cache import DELETED
+from apiserver.extensions.crd_controller import CRDController
+from apiserver.storage.watch_cache import DELETED
 from tests.manual_clock import ManualClock
 
 NAME = "crontabs.example.com"
@@ -18,7 +18,7 @@ OBJECT: dict[str, Any] = {
 async def test_a_deletion_that_is_heard_of_before_its_write_is_answered_frees_the_names() -> None:
     entries: dict[str, Any] = {NAME: SimpleNamespace(peek=lambda: OBJECT)}
     cache = SimpleNamespace(listen=lambda hear: None, get=lambda namespace, name: entries.get(name))
-    keeper: Keeper
+    keeper: CRDController
 
     async def update_raw(*_: Any) -> dict[str, Any]:
         gone = entries.pop(NAME)
@@ -29,7 +29,7 @@ async def test_a_deletion_that_is_heard_of_before_its_write_is_answered_frees_th
     feed: Any = SimpleNamespace(cache=lambda info: cache)
     objects: Any = SimpleNamespace(update_raw=update_raw)
     unused: Any = None
-    keeper = Keeper(feed, objects, unused, unused, ManualClock())
+    keeper = CRDController(feed, objects, unused, unused, ManualClock())
     keeper._names["example.com"] = {NAME: OBJECT["status"]["acceptedNames"]}
     await keeper._write(NAME, lambda current: current)
     assert keeper._names["example.com"] == {}

@@ -13,12 +13,18 @@ from typing import Any
 import pytest
 
 from apimachinery import protobuf
-from apiserver.configuration import FollowedFile
+from apiserver.config_reload import ReloadableFile
 from apiserver.encryption import configuration, providers
-from apiserver.encryption.ciphers import Locked, Unreadable
-from apiserver.encryption.keeper import ILL_SECONDS, WELL_SECONDS, WRITE_SECONDS, Encryption, Plugin
+from apiserver.encryption.ciphers import DekNotCachedError, TransformError
+from apiserver.encryption.key_manager import (
+    HEALTHY_POLL_SECONDS,
+    UNHEALTHY_POLL_SECONDS,
+    WRITE_SECONDS,
+    EncryptionManager,
+    KmsPlugin,
+)
 from apiserver.encryption.store import EncryptedStore, resource_of
-from apiserver.storage import old_revisions
+from apiserver.storage import compactor
 from component_base.flags import Values
 from component_base.rpc import RpcError
 from kinds.resources import RESOURCES
@@ -92,18 +98,18 @@ async def plugin(tmp_path: Path) -> AsyncIterator[kms_plugin.Plugin]:
     await host.stop()
 
 
-def encryption(path: Path, content: bytes, reloads: bool = False, clock: QuickClock | None = None) -> Encryption:
+def encryption(path: Path, content: bytes, reloads: bool = False, clock: QuickClock | None = None) -> EncryptionManager:
     path.write_bytes(content)
     flags = {"encryption-provider-config": str(path), "encryption-provider-config-automatic-reload": reloads}
-    return Encryption(Values(flags, frozenset()), clock or QuickClock())
+    return EncryptionManager(Values(flags, frozenset()), clock or QuickClock())
 
 
-async def read(chosen: Encryption, key: str, value: bytes) -> tuple[bytes, bool]:
+async def read(chosen: EncryptionManager, key: str, value: bytes) -> tuple[bytes, bool]:
     found = chosen.rules.of(*resource_of(key))
     assert found is not None
     try:
         return found.open(value, key.encode())
-    except Locked as locked:
+    except DekNotCachedError as locked:
         await chosen.unlock(locked)
         return found.open(value, key.encode())
 
@@ -166,7 +172,7 @@ def test_objects_in_versions_that_are_gone_are_read_in_those_that_remain(
         codec.decode(info, protobuf.close_envelope(was, kind, message + b"\x7a\x01a"))
 
 
-def rules(**entries: list[dict[str, Any]]) -> providers.Rules:
+def rules(**entries: list[dict[str, Any]]) -> providers.ProvidersByResource:
     def no_plugin(_: configuration.Kms) -> providers.EncryptionProvider:
         raise AssertionError
 
@@ -183,9 +189,9 @@ def test_the_first_key_encrypts_and_all_decrypt() -> None:
     assert new.open(value, place) == (b"{}", True)
     assert new.open(new.seal(b"{}", place), place) == (b"{}", False)
     assert old.open(b"{}", place) == (b"{}", True)
-    with pytest.raises(Unreadable, match="no matching prefix found"):
+    with pytest.raises(TransformError, match="no matching prefix found"):
         new.open(b"{}", place)
-    with pytest.raises(Unreadable, match="no matching key was found for the provided AES transformer"):
+    with pytest.raises(TransformError, match="no matching key was found for the provided AES transformer"):
         old.open(value.replace(b":one:", b":six:"), place)
 
 
@@ -193,7 +199,7 @@ def test_a_value_belongs_to_its_key() -> None:
     found = rules(secrets=[{"aesgcm": keys("one")}]).of("", "secrets")
     assert found is not None
     value = found.seal(b"{}", b"/registry/secrets/a/b")
-    with pytest.raises(Unreadable, match="message authentication failed"):
+    with pytest.raises(TransformError, match="message authentication failed"):
         found.open(value, b"/registry/secrets/a/c")
 
 
@@ -259,7 +265,7 @@ async def test_a_value_whose_key_was_taken_away_is_written_anew(
     await store.close()
 
 
-@pytest.mark.parametrize("key", [old_revisions.KEY, b"/another-program/\xff"])
+@pytest.mark.parametrize("key", [compactor.KEY, b"/another-program/\xff"])
 async def test_keys_beside_the_objects_are_read_as_they_are(
     key: bytes, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -291,7 +297,7 @@ async def test_changed_keys_are_used(tmp_path: Path) -> None:
 async def test_a_followed_file(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     path = tmp_path / "file"
     path.write_text("one")
-    followed = FollowedFile("some-config", str(path), "testing", QuickClock())
+    followed = ReloadableFile("some-config", str(path), "testing", QuickClock())
     used: list[bytes] = []
 
     async def use(content: bytes) -> None:
@@ -308,12 +314,12 @@ async def test_a_followed_file(tmp_path: Path, caplog: pytest.LogCaptureFixture)
 
 async def test_the_plugins_key_changes(tmp_path: Path, plugin: kms_plugin.Plugin) -> None:
     clock = QuickClock()
-    chosen = Plugin(configuration.Kms("v2", "plug", endpoint=f"unix://{tmp_path}/kms.sock"), clock, lambda: None)
+    chosen = KmsPlugin(configuration.Kms("v2", "plug", endpoint=f"unix://{tmp_path}/kms.sock"), clock, lambda: None)
     assert await chosen.problem() == ""
     value = chosen.envelopes.seal(b"{}", b"")
     assert chosen.envelopes.open(value, b"") == (b"{}", False)
     plugin.key_id = "second"
-    clock.advance(WELL_SECONDS)
+    clock.advance(HEALTHY_POLL_SECONDS)
     assert await chosen.problem() == ""
     assert chosen.envelopes.open(value, b"") == (b"{}", True)
     assert plugin.calls == ["status", "encrypt", "status", "encrypt"]
@@ -323,25 +329,25 @@ async def test_the_plugins_key_changes(tmp_path: Path, plugin: kms_plugin.Plugin
 async def test_a_plugin_that_fails_stops_writes_after_a_while(tmp_path: Path, plugin: kms_plugin.Plugin) -> None:
     clock = ManualClock()
     told: list[bool] = []
-    chosen = Plugin(
+    chosen = KmsPlugin(
         configuration.Kms("v2", "plug", endpoint=f"unix://{tmp_path}/kms.sock"), clock, lambda: told.append(True)
     )
     assert await chosen.problem() == ""
     value = chosen.envelopes.seal(b"{}", b"")
     plugin.health = "sealed"
     running = asyncio.ensure_future(chosen.run())
-    clock.advance(WELL_SECONDS)
+    clock.advance(HEALTHY_POLL_SECONDS)
     await chosen_is(chosen, "kmsv2 Provider plug is not healthy, error: got unexpected healthz status: sealed", clock)
     plugin.fails = True
     while not chosen.envelopes.is_expired:
-        clock.advance(ILL_SECONDS)
+        clock.advance(UNHEALTHY_POLL_SECONDS)
         await asyncio.sleep(0.001)
     assert clock.monotonic() > WRITE_SECONDS
-    with pytest.raises(Unreadable, match="expired"):
+    with pytest.raises(TransformError, match="expired"):
         chosen.envelopes.seal(b"{}", b"")
     assert chosen.envelopes.open(value, b"") == (b"{}", False)
     plugin.fails, plugin.health = False, "ok"
-    clock.advance(ILL_SECONDS)
+    clock.advance(UNHEALTHY_POLL_SECONDS)
     await chosen_is(chosen, "", clock)
     chosen.envelopes.seal(b"{}", b"")
     assert told == [True, True]
@@ -354,14 +360,14 @@ async def test_a_plugin_that_refuses_a_key_is_not_asked_for_each_value(
 ) -> None:
     clock = ManualClock()
     kms = configuration.Kms("v2", "plug", endpoint=f"unix://{tmp_path}/kms.sock")
-    before, now = Plugin(kms, clock, lambda: None), Plugin(kms, clock, lambda: None)
+    before, now = KmsPlugin(kms, clock, lambda: None), KmsPlugin(kms, clock, lambda: None)
     assert await before.problem() == ""
     value = before.envelopes.seal(b"{}", b"")
     plugin.fails = True
-    with pytest.raises(Locked) as caught:
+    with pytest.raises(DekNotCachedError) as caught:
         now.envelopes.open(value, b"")
     for _ in range(3):
-        with pytest.raises(Unreadable, match="failed to decrypt DEK"):
+        with pytest.raises(TransformError, match="failed to decrypt DEK"):
             await now.unwrap(caught.value.wrapped)
     assert plugin.calls.count("decrypt") == 1
     plugin.fails = False
@@ -372,6 +378,6 @@ async def test_a_plugin_that_refuses_a_key_is_not_asked_for_each_value(
     await now.close()
 
 
-async def chosen_is(chosen: Plugin, problem: str, clock: ManualClock) -> None:
+async def chosen_is(chosen: KmsPlugin, problem: str, clock: ManualClock) -> None:
     while await chosen.problem() != problem:
-        clock.advance(ILL_SECONDS)
+        clock.advance(UNHEALTHY_POLL_SECONDS)

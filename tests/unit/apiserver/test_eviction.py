@@ -10,9 +10,9 @@ import pytest
 
 from apimachinery.errors import StatusError
 from apiserver.registry.deletion import Options
-from apiserver.registry.writer import Write
-from apiserver.verbs.core import Core
-from apiserver.verbs.eviction import remove, taken
+from apiserver.registry.writer import WriteContext
+from apiserver.verbs.eviction import decrement_budget, remove
+from apiserver.verbs.handler_context import HandlerContext
 from kinds.resources import require
 from tests.manual_clock import ManualClock
 
@@ -43,7 +43,7 @@ class Pods:
         await change(self.present)
         return SimpleNamespace(entry=SimpleNamespace(revision=MARKED))
 
-    async def delete(self, info: Any, namespace: str, name: str, options: Options, write: Write) -> None:
+    async def delete(self, info: Any, namespace: str, name: str, options: Options, write: WriteContext) -> None:
         self.removed = options
 
 
@@ -60,9 +60,9 @@ async def test_a_pod_that_has_changed_is_judged_again(
     read: dict[str, Any], present: dict[str, Any], asked: Options, removed: Options | None
 ) -> None:
     pods = Pods(read, present)
-    core = cast(Core, SimpleNamespace(feed=pods, writer=pods, clock=ManualClock()))
+    core = cast(HandlerContext, SimpleNamespace(feed=pods, writer=pods, clock=ManualClock()))
     with nullcontext() if removed else pytest.raises(StatusError, match="in precondition"):
-        await remove(core, require("v1", "pods"), "n", "p", asked, Write())
+        await remove(core, require("v1", "pods"), "n", "p", asked, WriteContext())
     assert pods.removed == removed
     assert ("conditions" in present["status"]) is bool(removed), "another pod must not be marked"
 
@@ -87,9 +87,9 @@ async def test_the_budget_is_asked_before_the_pods_identity_is_checked(allowed: 
             return await change(running if info.kind == "Pod" else budget)
 
     pods = Guarded(running, running)
-    core = cast(Core, SimpleNamespace(feed=pods, writer=pods, clock=ManualClock()))
+    core = cast(HandlerContext, SimpleNamespace(feed=pods, writer=pods, clock=ManualClock()))
     with pytest.raises(StatusError) as refused:
-        await remove(core, require("v1", "pods"), "n", "p", Options(uid="another"), Write())
+        await remove(core, require("v1", "pods"), "n", "p", Options(uid="another"), WriteContext())
     assert refused.value.code == code
     assert budget["status"]["disruptionsAllowed"] == allowed - (code == 409)
     assert pods.removed is None
@@ -107,7 +107,7 @@ async def test_the_budget_is_asked_before_the_pods_identity_is_checked(allowed: 
 )
 def test_a_broken_budget_is_named_as_the_cause(status: dict[str, Any], cause: str) -> None:
     with pytest.raises(StatusError) as refused:
-        taken({"metadata": {"name": "b"}, "status": status}, "p", "")
+        decrement_budget({"metadata": {"name": "b"}, "status": status}, "p", "")
     assert refused.value.code == 403
     told = f"The disruption budget b does not allow evicting pods currently: {cause}"
     assert (refused.value.details or {})["causes"] == [{"reason": "DisruptionBudget", "message": told}]

@@ -7,7 +7,7 @@ import pytest
 from apimachinery.errors import StatusError
 from apiserver.storage import encoding
 from apiserver.storage.encoding import Indexer
-from apiserver.verbs.core import stored_field
+from apiserver.verbs.handler_context import stored_field
 from kinds import resources
 
 SAME = {

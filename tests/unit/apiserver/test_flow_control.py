@@ -14,18 +14,26 @@ from msgspec.structs import replace
 
 from apiserver.flowcontrol import allocation
 from apiserver.flowcontrol.configuration import Configuration, FlowSchema, matches
-from apiserver.flowcontrol.gate import Busy, Gate, InFlight
-from apiserver.flowcontrol.keeping import with_condition
-from apiserver.flowcontrol.queues import CONCURRENCY_LIMIT, QUEUE_FULL, Level, QueuesFull, Shape, Ticket, hand_of
-from apiserver.ports import User
-from apiserver.request.exchange import Exchange
-from apiserver.request.head import RequestTarget, parse
+from apiserver.flowcontrol.controller import with_condition
+from apiserver.flowcontrol.limiter import ApfLimiter, InFlightRequests, TooManyRequestsError
+from apiserver.flowcontrol.queues import (
+    CONCURRENCY_LIMIT,
+    QUEUE_FULL,
+    PriorityLevel,
+    QueuesFullError,
+    QueuingConfig,
+    Ticket,
+    hand_of,
+)
+from apiserver.interfaces import User
+from apiserver.request.exchange import HttpExchange
+from apiserver.request.request_info import RequestInfo, parse
 from kinds.flowcontrol.priorities import built_in
 from skiff.cluster.addons import manifests
 from tests.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import MemoryObjects
 
-SHAPE = Shape(queues=8, hand=2, length=4)
+SHAPE = QueuingConfig(queues=8, hand=2, length=4)
 LEVELS = tuple(built_in("PriorityLevelConfiguration").values())
 SCHEMAS = sorted(map(FlowSchema, built_in("FlowSchema").values()), key=lambda one: (one.precedence, one.name))
 AUTHENTICATED = ("system:authenticated",)
@@ -33,8 +41,8 @@ AUTHENTICATED = ("system:authenticated",)
 
 def asked(
     user: User, verb: str, path: str = "", group: str = "", resource: str = "", part: str = "", namespace: str = ""
-) -> tuple[User, RequestTarget]:
-    return user, RequestTarget(path, verb, group, "", namespace, resource, part)
+) -> tuple[User, RequestInfo]:
+    return user, RequestInfo(path, verb, group, "", namespace, resource, part)
 
 
 @pytest.mark.parametrize(
@@ -59,7 +67,7 @@ def asked(
         (asked(User("system:anonymous", ("system:unauthenticated",)), "get", "/api"), "global-default"),
     ],
 )
-def test_the_first_schema_that_matches_decides(request_: tuple[User, RequestTarget], name: str) -> None:
+def test_the_first_schema_that_matches_decides(request_: tuple[User, RequestInfo], name: str) -> None:
     user, target = request_
     assert next(one for one in SCHEMAS for rule in one.rules_about(user) if matches(rule, target)).name == name
 
@@ -83,7 +91,7 @@ def test_scopes_of_rules() -> None:
 
 
 def test_hands_are_dealt_without_repetition_and_always_alike() -> None:
-    shape = Shape(64, 8, 50)
+    shape = QueuingConfig(64, 8, 50)
     hands = [hand_of("s", f"user-{number}", shape) for number in range(200)]
     assert all(len(set(hand)) == 8 and max(hand) < 64 for hand in hands)
     assert hands[0] == hand_of("s", "user-0", shape) != hand_of("t", "user-0", shape)
@@ -92,7 +100,7 @@ def test_hands_are_dealt_without_repetition_and_always_alike() -> None:
 
 
 def test_what_does_not_fit_waits_for_its_turn() -> None:
-    level = Level("l", "", 2, SHAPE)
+    level = PriorityLevel("l", "", 2, SHAPE)
     hand = hand_of("s", "u", SHAPE)
     first, second, third = (level.arrive(hand, 1, 0.0) for _ in range(3))
     assert [one.state for one in (first, second, third)] == [Ticket.EXECUTING, Ticket.EXECUTING, Ticket.WAITING]
@@ -106,33 +114,33 @@ def test_what_does_not_fit_waits_for_its_turn() -> None:
 
 
 def test_refusals() -> None:
-    level = Level("l", "", 1, Shape(1, 1, 2))
+    level = PriorityLevel("l", "", 1, QueuingConfig(1, 1, 2))
     for _ in range(3):
         level.arrive((0,), 1, 0.0)
-    with pytest.raises(QueuesFull, match=QUEUE_FULL):
+    with pytest.raises(QueuesFullError, match=QUEUE_FULL):
         level.arrive((0,), 1, 0.0)
-    rejecting = Level("r", "", 1)
+    rejecting = PriorityLevel("r", "", 1)
     ticket = rejecting.arrive((), 1, 0.0)
-    with pytest.raises(QueuesFull, match=CONCURRENCY_LIMIT):
+    with pytest.raises(QueuesFullError, match=CONCURRENCY_LIMIT):
         rejecting.arrive((), 1, 0.0)
     rejecting.leave(ticket, 1.0)
     assert rejecting.arrive((), 1, 1.0).state == Ticket.EXECUTING
 
 
 def test_a_request_wider_than_the_level_runs_alone() -> None:
-    level = Level("l", "", 2, SHAPE)
+    level = PriorityLevel("l", "", 2, SHAPE)
     wide = level.arrive((0, 1), 5, 0.0)
     assert wide.state == Ticket.EXECUTING
     narrow = level.arrive((2, 3), 1, 0.0)
     assert narrow.state == Ticket.WAITING
     level.leave(wide, 1.0)
     assert narrow.state == Ticket.EXECUTING
-    exempt = Level("e", "", None)
+    exempt = PriorityLevel("e", "", None)
     assert all(exempt.arrive((), 1, 0.0).state == Ticket.EXECUTING for _ in range(100))
 
 
 def test_who_gives_up_leaves_no_trace() -> None:
-    level = Level("l", "", 1, SHAPE)
+    level = PriorityLevel("l", "", 1, SHAPE)
     running = level.arrive((0,), 1, 0.0)
     waiting = level.arrive((0,), 1, 0.0)
     level.leave(waiting, 1.0)
@@ -145,8 +153,8 @@ def simulate(demands: dict[str, float], seconds: float, seats: int, length: dict
     """How many requests of each flow are served if each flow always has `demands` of them waiting, with one queue for
     each flow.
     """
-    shape = Shape(len(demands), 1, 1000)
-    level = Level("l", "", seats, shape)
+    shape = QueuingConfig(len(demands), 1, 1000)
+    level = PriorityLevel("l", "", seats, shape)
     queue_of = {name: (index,) for index, name in enumerate(demands)}
     running: list[tuple[float, str, Ticket]] = []
     served: Counter[str] = Counter()
@@ -185,7 +193,7 @@ def test_shares_are_of_time_not_of_requests() -> None:
 @given(st.data())
 def test_seats_are_never_exceeded_and_nobody_waits_beside_a_free_one(data: st.DataObject) -> None:
     limit = data.draw(st.integers(1, 5))
-    level = Level("l", "", limit, Shape(4, 2, 6))
+    level = PriorityLevel("l", "", limit, QueuingConfig(4, 2, 6))
     present: list[Ticket] = []
     now = 0.0
     for _ in range(data.draw(st.integers(1, 60))):
@@ -197,7 +205,7 @@ def test_seats_are_never_exceeded_and_nobody_waits_beside_a_free_one(data: st.Da
             hand = hand_of("s", data.draw(st.sampled_from("abcdef")), level.shape)
             try:
                 present.append(level.arrive(hand, data.draw(st.integers(1, limit)), now))
-            except QueuesFull:
+            except QueuesFullError:
                 assert level.waiting
         executing = [one for one in present if one.state == Ticket.EXECUTING]
         waiting = [one for one in present if one.state == Ticket.WAITING]
@@ -253,32 +261,32 @@ def test_idle_levels_lend_to_busy_ones() -> None:
 
 
 def test_without_priorities_reads_and_writes_are_counted() -> None:
-    limits = InFlight(1, 1)
+    limits = InFlightRequests(1, 1)
     limits.enter(False, 0.0)
-    with pytest.raises(Busy):
+    with pytest.raises(TooManyRequestsError):
         limits.admit(False, is_master=False)
     limits.admit(True, is_master=False)
     limits.admit(False, is_master=True)
     limits.leave(False)
     limits.admit(False, is_master=False)
-    unlimited = InFlight(0, 0)
+    unlimited = InFlightRequests(0, 0)
     for _ in range(1000):
         unlimited.enter(True, 0.0)
         unlimited.admit(True, is_master=False)
 
 
-def gate_and_objects() -> tuple[Gate, ManualClock]:
+def gate_and_objects() -> tuple[ApfLimiter, ManualClock]:
     objects, clock = MemoryObjects(), ManualClock()
     stored(objects)
-    return Gate(Configuration(objects, 600, clock.monotonic), clock, 60.0, lambda exchange: 350_000), clock
+    return ApfLimiter(Configuration(objects, 600, clock.monotonic), clock, 60.0, lambda exchange: 350_000), clock
 
 
-def exchange_of(path: str, query: bytes = b"") -> Exchange:
+def exchange_of(path: str, query: bytes = b"") -> HttpExchange:
     async def nothing(*_: object) -> Any:
         return {"type": "http.disconnect"}
 
     scope = {"type": "http", "method": "GET", "path": path, "headers": [], "query_string": query}
-    made = Exchange(scope, nothing, nothing)
+    made = HttpExchange(scope, nothing, nothing)
     made.user = User("u", AUTHENTICATED)
     return made
 
@@ -322,9 +330,9 @@ async def test_who_waits_too_long_is_refused_and_who_is_called_goes_on() -> None
     with pytest.raises(asyncio.CancelledError):
         await waiting
     assert (given_up.state, flow.level.waiting) == (Ticket.DONE, 0)
-    impatient = Gate(gate.configuration, clock, 0.04, lambda exchange: 0)
+    impatient = ApfLimiter(gate.configuration, clock, 0.04, lambda exchange: 0)
     late = impatient.enter(flow, exchange)
-    with pytest.raises(Busy):
+    with pytest.raises(TooManyRequestsError):
         await impatient.wait(flow, late)
     assert flow.counts.rejected == {"time-out": 1}
 
@@ -393,7 +401,7 @@ async def test_the_turn_of_a_client_that_has_left_goes_to_the_next() -> None:
     await asyncio.sleep(0)
     gate.leave(flow, running[0])
     next_one = gate.enter(flow, there)
-    with pytest.raises(Busy):
+    with pytest.raises(TooManyRequestsError):
         await waiting
     assert (next_one.state, flow.counts.rejected) == (Ticket.EXECUTING, {"cancelled": 1})
 

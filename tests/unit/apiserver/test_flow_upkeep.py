@@ -11,8 +11,15 @@ import pytest
 
 from apimachinery import Obj
 from apiserver.flowcontrol.configuration import AUTOUPDATE, GROUP, Configuration
-from apiserver.flowcontrol.keeping import UPKEEP_SECONDS, Keeper, is_left_behind, put_right, revised, wanted_objects
-from apiserver.flowcontrol.queues import Drops
+from apiserver.flowcontrol.controller import (
+    RESYNC_SECONDS,
+    ApfController,
+    bootstrap_objects,
+    is_obsolete,
+    reconcile_bootstrap_objects,
+    revised,
+)
+from apiserver.flowcontrol.queues import DroppedRequestsTracker
 from tests.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import MemoryObjects, info
 
@@ -22,7 +29,7 @@ LEVELS = info("prioritylevelconfigurations", GROUP)
 
 def stored(name: str, annotation: str | None = "true", generation: int = 1) -> tuple[Obj, Obj]:
     """The object as it is stored, and as it should be."""
-    wanted = next(obj for _, obj in wanted_objects() if obj["metadata"]["name"] == name)
+    wanted = next(obj for _, obj in bootstrap_objects() if obj["metadata"]["name"] == name)
     present = copy.deepcopy(wanted)
     present["metadata"]["generation"] = generation
     present["metadata"]["annotations"] = {} if annotation is None else {AUTOUPDATE: annotation}
@@ -71,27 +78,27 @@ def test_the_exempt_levels_shares_are_the_administrators() -> None:
 
 def test_only_what_another_version_made_is_left_behind() -> None:
     old, _ = stored("service-accounts")
-    assert not is_left_behind(old, {"service-accounts"})
-    assert is_left_behind(old, {"exempt"})
+    assert not is_obsolete(old, {"service-accounts"})
+    assert is_obsolete(old, {"exempt"})
     own, _ = stored("service-accounts", None)
-    assert not is_left_behind(own, {"exempt"})
+    assert not is_obsolete(own, {"exempt"})
 
 
 async def test_a_deleted_suggestion_comes_back_within_a_minute() -> None:
     clock = ManualClock()
     objects = MemoryObjects(clock)
-    await put_right(objects)
+    await reconcile_bootstrap_objects(objects)
     writes = objects.writes
-    await put_right(objects)
+    await reconcile_bootstrap_objects(objects)
     assert objects.writes == writes
-    keeper = Keeper(objects, Configuration(objects, 100, clock.monotonic), clock)
+    keeper = ApfController(objects, Configuration(objects, 100, clock.monotonic), clock)
     await objects.delete(SCHEMAS, "", "service-accounts")
     leftover: Obj = {"metadata": {"annotations": {AUTOUPDATE: "true"}}, "spec": {"type": "Exempt"}}
     objects.put("prioritylevelconfigurations", "of-old", group=GROUP, **leftover)
     upkeep = asyncio.ensure_future(keeper.upkeep())
     for _ in range(3):
         await asyncio.sleep(0)
-    clock.advance(UPKEEP_SECONDS)
+    clock.advance(RESYNC_SECONDS)
     for _ in range(100):
         await asyncio.sleep(0)
     assert objects.get(SCHEMAS, "", "service-accounts") is not None
@@ -100,7 +107,7 @@ async def test_a_deleted_suggestion_comes_back_within_a_minute() -> None:
 
 
 def test_who_is_refused_waits_longer_while_many_are_and_shorter_again_after() -> None:
-    drops = Drops()
+    drops = DroppedRequestsTracker()
     waits = []
     for second in range(1000, 1080):
         for _ in range(200):
@@ -117,7 +124,7 @@ def test_who_is_refused_waits_longer_while_many_are_and_shorter_again_after() ->
 
 
 def test_a_few_refusals_change_nothing() -> None:
-    drops = Drops()
+    drops = DroppedRequestsTracker()
     for second in range(50):
         drops.add(float(second))
     assert drops.retry_after == 1

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from apiserver.registry.services import settle
+from apiserver.registry.services import init_ip_families
 
 ONE, BOTH = ("IPv4",), ("IPv4", "IPv6")
 SINGLE, PREFER, REQUIRE = "SingleStack", "PreferDualStack", "RequireDualStack"
@@ -36,7 +36,7 @@ def spec(policy: str = "", families: str = "", *addresses: str, **more: Any) -> 
     ],
 )
 def test_a_new_service_gets(asked: dict[str, Any], served: tuple[str, ...], policy: str, families: list[str]) -> None:
-    assert settle(asked, None, served) == []
+    assert init_ip_families(asked, None, served) == []
     assert (asked["ipFamilyPolicy"], asked["ipFamilies"]) == (policy, families)
 
 
@@ -60,21 +60,21 @@ def test_a_new_service_gets(asked: dict[str, Any], served: tuple[str, ...], poli
     ],
 )  # fmt: skip
 def test_a_cluster_of_one_family_refuses(asked: dict[str, Any], complaints: list[str]) -> None:
-    assert [str(one) for one in settle(asked, None, ONE)] == [f"spec.{text}" for text in complaints]
+    assert [str(one) for one in init_ip_families(asked, None, ONE)] == [f"spec.{text}" for text in complaints]
 
 
 def test_the_second_family_is_given_back_to_those_who_say_so() -> None:
     before = spec(REQUIRE, "46", "10.96.1.2", "fd00::1")
     single = {**before, "ipFamilyPolicy": SINGLE}
-    assert settle(single, before, BOTH) == []
+    assert init_ip_families(single, before, BOTH) == []
     assert (single["clusterIPs"], single["ipFamilies"]) == (["10.96.1.2"], ["IPv4"])
     shorter = {**before, "clusterIPs": ["10.96.1.2"]}
-    (refused,) = settle(shorter, before, BOTH)
+    (refused,) = init_ip_families(shorter, before, BOTH)
     assert refused.detail == "must be 'SingleStack' to release the secondary cluster IP"
 
 
 def test_a_preference_is_not_judged_again_when_the_cluster_changes() -> None:
     before = spec(PREFER, "4", "10.96.1.2")
     new = dict(before)
-    assert settle(new, before, BOTH) == []
+    assert init_ip_families(new, before, BOTH) == []
     assert new == before

@@ -8,11 +8,11 @@ import pytest
 from msgspec.structs import replace
 
 from apiserver.encryption.store import UNREADABLE
-from apiserver.storage.cache import ResourceCache
 from apiserver.storage.encoding import Indexer
-from apiserver.storage.feed import Feed
 from apiserver.storage.listing import EXACT, Lister, ListQuery, page
-from apiserver.verbs.core import selection
+from apiserver.storage.reflector import Reflector
+from apiserver.storage.watch_cache import ResourceCache
+from apiserver.verbs.handler_context import selection
 from kinds.resources import require
 from tests.manual_clock import ManualClock
 from tests.steps import lines_run
@@ -63,7 +63,7 @@ async def test_pages_of_a_busy_resource_show_its_past_without_the_stores_objects
 
     store: Any = SimpleNamespace(range=check)
     quiet, busy, chance = filled(a=9, b=9, c=9), filled(a=9, b=9, c=9), Random(seed)
-    feed = Feed(store, ManualClock())
+    feed = Reflector(store, ManualClock())
     feed.revision, query = 1, replace(query, revision=1, match=EXACT)
     while True:
         for _ in range(15):
@@ -89,7 +89,7 @@ async def test_the_store_is_asked_for_a_past_in_which_an_object_was_unreadable()
     store: Any = BusyStore(cache)
     cache.load([("a/y", UNREADABLE + b"no key", 2, 0)], 9, 0.0)
     cache.apply("a/y", value("y"), 11, 0, 0.0)
-    feed = Feed(store, ManualClock())
+    feed = Reflector(store, ManualClock())
     feed.revision = 11
     assert (await Lister(store, feed).list(cache, ListQuery("a", revision=10, match=EXACT))).entries
 

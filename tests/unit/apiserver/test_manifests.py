@@ -13,8 +13,8 @@ from apimachinery.errors import StatusError
 from apiserver.admission.manifests import configure, read
 from apiserver.admission.policies.plugins import ValidatingPolicies
 from apiserver.catalog import Catalog
-from apiserver.ports import Operation
-from apiserver.webhooks.hooks import Asked, Hooks
+from apiserver.interfaces import Operation
+from apiserver.webhooks.matching import RuleAttributes, WebhookIndex
 from serving.config_file import GROUP as CONFIGURATION
 from tests.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import MemoryObjects, info
@@ -128,14 +128,14 @@ def test_the_configuration_names_the_folders(tmp_path: Path, caplog: pytest.LogC
 
 def test_webhooks_of_files_come_first_and_judge_what_configures_admission() -> None:
     objects = MemoryObjects()
-    hooks = Hooks(objects, WEBHOOKS, Catalog())
+    hooks = WebhookIndex(objects, WEBHOOKS, Catalog())
     for name, listed in (("a", webhooks()["webhooks"]), ("b.static.k8s.io", webhooks()["webhooks"])):
         objects.put(WEBHOOKS, name, "", GROUP, webhooks=listed)
     for obj in read({"x": json.dumps(webhooks("b"))}, hooks.listeners).values():
         hooks.listeners[WEBHOOKS](None, obj)
 
     def asked(plural: str, group: str) -> list[str]:
-        about = Asked(info(plural, group), "", Operation.CREATE, False)
+        about = RuleAttributes(info(plural, group), "", Operation.CREATE, False)
         return [one.hook.configuration for one in hooks.candidates(about)]
 
     assert asked("nodes", "") == ["b.static.k8s.io", "a", "b.static.k8s.io"]

@@ -12,8 +12,8 @@ from apiserver.authz.node import NodeGraph
 from apiserver.encryption.store import UNREADABLE
 from apiserver.registry.objects import StoredObjects
 from apiserver.storage import encoding
-from apiserver.storage.cache import MAXIMUM_LOOKUPS, CacheEntry
-from apiserver.storage.feed import Feed
+from apiserver.storage.reflector import Reflector
+from apiserver.storage.watch_cache import MAX_INDEXES, CacheEntry
 from kinds.resources import require
 from tests.manual_clock import ManualClock
 
@@ -27,7 +27,7 @@ VOLUMES = [
 class Cluster:
     def __init__(self) -> None:
         unused: Any = None
-        self.feed, self._revisions = Feed(unused, ManualClock()), count(2)
+        self.feed, self._revisions = Reflector(unused, ManualClock()), count(2)
         self.related = NodeGraph(StoredObjects(self.feed, unused, unused)).related
 
     def put(self, plural: str, key: str, spec: Obj | bytes | None, version: str = "v1") -> None:
@@ -111,6 +111,6 @@ def test_a_pod_that_cannot_be_read_takes_no_rights_from_its_node(cluster: Cluste
 
 def test_indexes_of_labels_do_not_crowd_out_that_of_nodes(cluster: Cluster) -> None:
     cache = cluster.feed.cache(PODS)
-    for number in range(MAXIMUM_LOOKUPS):
+    for number in range(MAX_INDEXES):
         cache.hinted("", "", ("label", f"label-{number}", "x"))
     assert [one.name for one in cache.hinted("", "", ("field", "spec.nodeName", "n2"))] == ["other"]

@@ -11,12 +11,12 @@ import pytest
 
 from apimachinery.errors import StatusError
 from apiserver import options
-from apiserver.authn.chain import TokenRefused
-from apiserver.authn.oidc.claims import Mapper
+from apiserver.authn.chain import InvalidTokenError
+from apiserver.authn.oidc.claims import ClaimMapper
 from apiserver.authn.oidc.configuration import parse
-from apiserver.authn.oidc.options import Issuers
+from apiserver.authn.oidc.options import OidcAuthenticator
 from apiserver.authn.options import build, issuers
-from apiserver.ports import ANONYMOUS, Credentials, User
+from apiserver.interfaces import ANONYMOUS, Credentials, User
 from component_base.flags import Values
 from tests.manual_clock import ManualClock
 from tests.token_issuer import Issuer
@@ -88,13 +88,13 @@ def values(*flags: str) -> Values:
     return options.declare().parse([*needed, "--service-account-issuer=https://own", *flags])
 
 
-def configured(folder: Path, data: bytes) -> Issuers:
+def configured(folder: Path, data: bytes) -> OidcAuthenticator:
     path = folder / "authentication.json"
     path.write_bytes(data)
-    return Issuers(values(f"--authentication-config={path}"), ManualClock(NOW))
+    return OidcAuthenticator(values(f"--authentication-config={path}"), ManualClock(NOW))
 
 
-async def user_of(found: Issuers, token: str) -> User:
+async def user_of(found: OidcAuthenticator, token: str) -> User:
     identity = await found.authenticate_token(token, ())
     assert identity is not None
     return identity.user
@@ -111,7 +111,7 @@ async def test_the_same_users_as_upstream(issuer: Issuer, tmp_path: Path) -> Non
             user = await user_of(found, issuer.token(given))
             groups = [group for group in user.groups if group != "system:authenticated"]
             seen = [user.name, groups, user.uid, {key: list(texts) for key, texts in user.extra.items()}]
-        except TokenRefused:
+        except InvalidTokenError:
             seen = None  # the words are our own
         assert seen == (None if isinstance(expected, str) else expected), (name, claims)
     assert await found.authenticate_token(issuer.token({"iss": "https://elsewhere"}), ()) is None
@@ -132,7 +132,7 @@ async def test_times_and_signatures(issuer: Issuer, tmp_path: Path) -> None:
         (issuer.token({**good, "nbf": NOW + 70}), "not valid yet"),
         (f"{head}.{body}.{signature[:-8]}AAAAAAAA", "failed to verify id token signature"),
     ):
-        with pytest.raises(TokenRefused, match=message):
+        with pytest.raises(InvalidTokenError, match=message):
             await found.authenticate_token(token, ())
     await found.close()
 
@@ -152,7 +152,7 @@ def test_expressions_name_claims_with_dots_and_dashes_as_rules_of_custom_kinds_d
     extra = {"key": "example.org/team", "valueExpression": "claims.?in__dot__team.orValue('')"}
     mappings = {"username": {"expression": username}, "extra": [extra]}
     one = {"issuer": {"url": "https://a", "audiences": ["a"]}, "claimMappings": mappings, "userValidationRules": [rule]}
-    mapper = Mapper(parse(content(one), ()).jwt[0])
+    mapper = ClaimMapper(parse(content(one), ()).jwt[0])
     claims = {"example.com/who": {"first-name": "jane "}, "in.team": "red"}
     assert mapper.user(claims) == User("jane false", extra={"example.org/team": ("red",)})
 
@@ -160,14 +160,14 @@ def test_expressions_name_claims_with_dots_and_dashes_as_rules_of_custom_kinds_d
 async def test_new_keys_are_fetched_when_a_token_needs_them(issuer: Issuer, tmp_path: Path) -> None:
     path, clock = tmp_path / "file", ManualClock(NOW)
     path.write_bytes(content(entry(issuer, "email")))
-    found = Issuers(values(f"--authentication-config={path}"), clock)
+    found = OidcAuthenticator(values(f"--authentication-config={path}"), clock)
     claims = {"iss": f"{issuer.url}/email", "exp": NOW + 3600, "email": "a@b.c"}
     issuer.requests.clear()
     for _ in range(3):
         await user_of(found, issuer.token(claims))
     assert [one.path for one in issuer.requests] == ["/email/.well-known/openid-configuration", "/keys"]
     issuer.add_key("new")
-    with pytest.raises(TokenRefused, match="failed to verify id token signature"):
+    with pytest.raises(InvalidTokenError, match="failed to verify id token signature"):
         await user_of(found, issuer.token(claims, key="new"))  # whatever tokens come, the issuer is not asked at once
     clock.advance(1.0)
     assert (await user_of(found, issuer.token(claims, key="new"))).name == "a@b.c"
@@ -185,7 +185,7 @@ async def test_distributed_groups(issuer: Issuer, tmp_path: Path) -> None:
     assert user.groups == ("g:far", "system:authenticated")
     (asked,) = [one for one in issuer.requests if one.path == "/told"]
     assert asked.headers["authorization"] == "Bearer secret"
-    with pytest.raises(TokenRefused, match="no claim sources"):
+    with pytest.raises(InvalidTokenError, match="no claim sources"):
         await user_of(found, issuer.token(claims))
     await found.close()
 
@@ -196,7 +196,7 @@ async def test_an_issuer_that_does_not_answer(tmp_path: Path) -> None:
     with Issuer() as elsewhere:
         token = elsewhere.token({"iss": "https://127.0.0.1:1", "exp": NOW + 9})
     for _ in range(2):
-        with pytest.raises(TokenRefused, match="fetching keys"):
+        with pytest.raises(InvalidTokenError, match="fetching keys"):
             await found.authenticate_token(token, ())
     await found.close()
 
@@ -251,7 +251,7 @@ async def test_flags(issuer: Issuer, tmp_path: Path) -> None:
         found = issuers(values(*flags, *more), ManualClock(NOW))
         assert found is not None
         assert await user_of(found, token) == expected
-        with pytest.raises(TokenRefused, match="unsupported algorithm"):
+        with pytest.raises(InvalidTokenError, match="unsupported algorithm"):
             await user_of(found, issuer.token({"exp": NOW + 9}, algorithm="RS512"))
         await found.close()
     assert issuers(values(), ManualClock(NOW)) is None

@@ -12,9 +12,9 @@ from apimachinery import Obj
 from apimachinery.schema.definitions import enums
 from apiserver.catalog import Catalog
 from apiserver.openapi import documents
-from apiserver.openapi.documents import Part
+from apiserver.openapi.documents import V2Fragment
 from apiserver.openapi.schemas import V2, V3, load, meanings
-from apiserver.openapi.whole import BINARY, TEXT, Form, Whole
+from apiserver.openapi.v2_document import BINARY, TEXT, DocumentEncoding, V2Document
 
 POD = "/api/v1/namespaces/{namespace}/pods/{name}"
 
@@ -30,8 +30,8 @@ def types() -> dict[str, Obj]:
     return load(V3)
 
 
-def document(form: Form, catalog: Catalog, more: Part | None = None) -> bytes:
-    made = Whole(form, "v1.37.0")
+def document(form: DocumentEncoding, catalog: Catalog, more: V2Fragment | None = None) -> bytes:
+    made = V2Document(form, "v1.37.0")
     made.update(tuple(catalog))
     return made.document(more)
 
@@ -110,7 +110,7 @@ def test_the_binary_form_says_each_shared_parameter_once() -> None:
 def test_what_another_server_leaves_out_does_not_keep_clients_from_the_binary_form() -> None:
     parameters = [{"name": "watch", "in": "query"}, {"name": "body", "in": "body"}, {}]
     terse = {"get": {}, "post": {"responses": {"200": {}}}, "parameters": parameters}
-    more = Part({"/apis/metrics.example.com/v1/": terse}, {}, {})
+    more = V2Fragment({"/apis/metrics.example.com/v1/": terse}, {}, {})
     data = gzip.decompress(document(BINARY, Catalog(), more))
     assert b"/apis/metrics.example.com/v1/" in data
 

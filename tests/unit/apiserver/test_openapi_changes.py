@@ -19,9 +19,9 @@ from apimachinery import Obj
 from apimachinery.resources import ResourceInfo
 from apiserver.catalog import Catalog
 from apiserver.openapi import documents
-from apiserver.openapi.serve import OpenApi, Others
-from apiserver.openapi.whole import BINARY, TEXT, Whole, joined, pack
-from apiserver.request.exchange import Exchange
+from apiserver.openapi.serve import ExtensionOpenApi, OpenApi
+from apiserver.openapi.v2_document import BINARY, TEXT, V2Document, joined, pack
+from apiserver.request.exchange import HttpExchange
 from component_base.free_memory import empty_caches
 from tests.unit.apiserver.test_custom_documents import definition
 
@@ -33,7 +33,7 @@ def thing(generation: int = 1, **properties: Obj) -> ResourceInfo:
 
 
 class Client:
-    def __init__(self, catalog: Catalog, others: Others | None = None) -> None:
+    def __init__(self, catalog: Catalog, others: ExtensionOpenApi | None = None) -> None:
         self._openapi = OpenApi(catalog, "v1.37.0", others)
 
     async def get(self, path: str, **headers: str) -> tuple[int, dict[str, str], bytes]:
@@ -48,7 +48,7 @@ class Client:
         path, _, query = path.partition("?")
         listed = [(name.replace("_", "-").encode(), value.encode()) for name, value in headers.items()]
         scope = {"method": "GET", "path": path, "query_string": query.encode(), "headers": listed}
-        assert await self._openapi(Exchange(scope, receive, send))
+        assert await self._openapi(HttpExchange(scope, receive, send))
         found = {name.decode(): value.decode() for name, value in sent[0]["headers"]}
         return sent[0]["status"], found, b"".join(one.get("body", b"") for one in sent[1:])
 
@@ -99,7 +99,7 @@ async def test_a_document_follows_the_kinds_that_are_served() -> None:
 def test_kinds_that_have_not_changed_are_not_described_again(monkeypatch: pytest.MonkeyPatch) -> None:
     described = Mock(side_effect=documents.custom_kind)
     monkeypatch.setattr(documents, "custom_kind", described)
-    one, other, whole = thing(), thing(), Whole(TEXT, "v1")
+    one, other, whole = thing(), thing(), V2Document(TEXT, "v1")
     for resources in ((one,), (one,), (other,), ()):
         whole.update(resources)
         orjson.loads(gzip.decompress(whole.document()))
@@ -107,7 +107,7 @@ def test_kinds_that_have_not_changed_are_not_described_again(monkeypatch: pytest
 
 
 async def test_the_binary_form_has_every_custom_kind_once() -> None:
-    whole = Whole(BINARY, "v1")
+    whole = V2Document(BINARY, "v1")
     whole.update((thing(size={"type": "integer", "description": "how much of it"}),))
     assert gzip.decompress(whole.document()).count(b"how much of it") == 1
 
@@ -125,7 +125,7 @@ async def test_a_tag_changes_with_its_document_and_only_then() -> None:
 
 async def test_requests_that_come_while_a_document_is_made_share_one(monkeypatch: pytest.MonkeyPatch) -> None:
     made = Mock(return_value=gzip.compress(b'{"definitions":{}}'))
-    monkeypatch.setattr(Whole, "document", made)
+    monkeypatch.setattr(V2Document, "document", made)
     client = Client(Catalog())
     answers = await asyncio.gather(*(client.schemas() for _ in range(5)))
     assert (made.call_count, len(answers)) == (1, 5)

@@ -8,15 +8,15 @@ from collections import Counter
 import pytest
 
 from apiserver.storage.watchers import (
-    CROWD,
+    BUSY_EVENTS_PER_FRAME,
+    COOLDOWN_FRAMES,
     EARLY_SECONDS,
+    FANOUT_BATCH,
     FRAME_TICKS,
     FRAMES,
-    PATIENCE,
-    SEVERAL,
     TICK_SECONDS,
-    Beat,
-    Pace,
+    FlushThrottle,
+    FlushTimer,
     Watcher,
     WatchGroup,
     WatchHub,
@@ -28,7 +28,7 @@ FRAME_SECONDS = FRAME_TICKS * TICK_SECONDS
 
 def longest_rest(events: list[float]) -> float:
     """The longest time without a write, for a stream with these events that sends each one as early as it may."""
-    pace, longest, sent = Pace(), 0.0, 0
+    pace, longest, sent = FlushThrottle(), 0.0, 0
     for before, at in enumerate(events):
         if before > sent and pace.silent_until <= at:  # what has gathered
             now, sent = pace.silent_until, before
@@ -61,20 +61,20 @@ def test_a_lasting_stream_is_sent_frame_by_frame(burst: int) -> None:
 
 
 def test_load_outlives_a_short_pause_and_ends_with_a_longer_one() -> None:
-    def loaded() -> tuple[Pace, float]:
-        pace, now = Pace(), 5.0
+    def loaded() -> tuple[FlushThrottle, float]:
+        pace, now = FlushThrottle(), 5.0
         for number in range(1, 20):
             now = 5.0 + number * FRAME_SECONDS + 0.001
-            pace.spoke(now, number * SEVERAL)
+            pace.spoke(now, number * BUSY_EVENTS_PER_FRAME)
         return pace, now
 
     pace, now = loaded()
-    now += FRAME_SECONDS * (PATIENCE - 1)
-    pace.spoke(now, 20 * SEVERAL)
+    now += FRAME_SECONDS * (COOLDOWN_FRAMES - 1)
+    pace.spoke(now, 20 * BUSY_EVENTS_PER_FRAME)
     assert pace.silent_until - now > TICK_SECONDS + EARLY_SECONDS
     pace, now = loaded()
-    now += FRAME_SECONDS * (PATIENCE + FRAMES)
-    pace.spoke(now, 20 * SEVERAL)
+    now += FRAME_SECONDS * (COOLDOWN_FRAMES + FRAMES)
+    pace.spoke(now, 20 * BUSY_EVENTS_PER_FRAME)
     assert pace.silent_until - now <= TICK_SECONDS + EARLY_SECONDS
 
 
@@ -119,7 +119,7 @@ async def test_a_stream_under_load_sends_less_often_and_all_of_it_in_order() -> 
 
 @pytest.mark.looptime(True)
 async def test_all_who_rest_share_a_timer() -> None:
-    beat, loop = Beat(), asyncio.get_running_loop()
+    beat, loop = FlushTimer(), asyncio.get_running_loop()
     connections = [Connection() for _ in range(50)]
     watchers = [Watcher(beat, one) for one in connections]
     waiting = [asyncio.ensure_future(one.wait(1.0)) for one in watchers]
@@ -160,7 +160,7 @@ async def test_a_slow_reader_leaves_it_to_the_stream() -> None:
 
 @pytest.mark.looptime(True)
 async def test_a_broken_connection_ends_its_own_watch_only() -> None:
-    beat, broken, sound = Beat(), Connection(), Connection()
+    beat, broken, sound = FlushTimer(), Connection(), Connection()
     broken.is_broken = True
     watchers = [Watcher(beat, one) for one in (broken, sound)]
     waiting = [asyncio.ensure_future(one.wait(3.0)) for one in watchers]
@@ -174,7 +174,7 @@ async def test_a_broken_connection_ends_its_own_watch_only() -> None:
 
 @pytest.mark.looptime(True)
 async def test_a_crowd_takes_turns_and_others_do_not_wait_for_it() -> None:
-    cache, beat, lone, crowd = loaded(), Beat(), Connection(), [Connection() for _ in range(10 * CROWD)]
+    cache, beat, lone, crowd = loaded(), FlushTimer(), Connection(), [Connection() for _ in range(10 * FANOUT_BATCH)]
     hub, waiting = WatchHub(cache), []
     for one in (*crowd, lone):
         watcher = Watcher(beat, one)
@@ -186,4 +186,4 @@ async def test_a_crowd_takes_turns_and_others_do_not_wait_for_it() -> None:
     await asyncio.gather(*waiting)
     assert [data for _, data in lone.sent] == (events := [b"%d;" % revision for revision in range(20, 40)])
     assert {b"".join(data for _, data in one.sent) for one in crowd} == {b"".join(events)}
-    assert max(Counter(at for one in crowd for at, _ in one.sent).values()) == CROWD
+    assert max(Counter(at for one in crowd for at, _ in one.sent).values()) == FANOUT_BATCH

@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from apiserver.request.head import Representation
-from apiserver.storage.cache import Change, Item, ResourceCache
-from apiserver.storage.encoding import Indexer, Packed
-from apiserver.storage.feed import TIDY_SECONDS, Feed
+from apiserver.request.request_info import Representation
+from apiserver.storage.encoding import CompressedObject, Indexer
 from apiserver.storage.listing import ListQuery, page
+from apiserver.storage.reflector import CLEANUP_SECONDS, Reflector
+from apiserver.storage.watch_cache import Change, Item, ResourceCache
 from apiserver.verbs.render import Renderer
 from kinds.resources import require
 from tests.manual_clock import ManualClock
@@ -24,7 +24,7 @@ ITEMS: list[Item] = [(f"a/{n:03}", value(f"{n:03}", "a", app="web" * 20), n + 1,
 
 @pytest.fixture
 def cache(monkeypatch: pytest.MonkeyPatch) -> ResourceCache:
-    monkeypatch.setattr("apiserver.storage.cache.PACK_ABOVE", 90)
+    monkeypatch.setattr("apiserver.storage.watch_cache.PACK_ABOVE", 90)
     made = ResourceCache("/registry/configmaps/", Indexer())
     made.load(ITEMS, 100, 0.0)
     return made
@@ -32,7 +32,7 @@ def cache(monkeypatch: pytest.MonkeyPatch) -> ResourceCache:
 
 def plain_after_packing(cache: ResourceCache) -> list[str]:
     list(cache.pack())
-    return [one.name for one in cache.within("") if not isinstance(one.kept, Packed)]
+    return [one.name for one in cache.within("") if not isinstance(one.kept, CompressedObject)]
 
 
 def test_only_models_and_what_has_just_changed_stay_plain(cache: ResourceCache) -> None:
@@ -86,10 +86,10 @@ def test_objects_may_change_meanwhile_and_outlive_their_model(cache: ResourceCac
 
 async def test_the_feed_packs_from_time_to_time(cache: ResourceCache) -> None:
     unused: Any = None
-    feed = Feed(unused, clock := ManualClock())
+    feed = Reflector(unused, clock := ManualClock())
     feed._caches["maps"] = cache
     tidying = asyncio.create_task(feed.tidy())
     await asyncio.sleep(0)
-    clock.advance(TIDY_SECONDS)
-    await until(lambda: isinstance(cache.entries["a/095"].kept, Packed))
+    clock.advance(CLEANUP_SECONDS)
+    await until(lambda: isinstance(cache.entries["a/095"].kept, CompressedObject))
     tidying.cancel()

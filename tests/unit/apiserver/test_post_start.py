@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from apiserver import bootstrap
-from apiserver.health import OBJECTS, STEPS, ApiserverHealth, PostStart, logs_are_written, ping
+from apiserver.health import OBJECTS, STEPS, ApiserverHealth, PostStartHooks, logs_are_written, ping
 from component_base.flags import Values
 from component_base.tasks import spawn
 from tests.manual_clock import ManualClock
@@ -36,7 +36,7 @@ class FullDisk(io.RawIOBase):
 
 
 async def test_what_is_not_done_yet_is_not_well() -> None:
-    hooks = PostStart(asyncio.Event(), ping)
+    hooks = PostStartHooks(asyncio.Event(), ping)
     health = ApiserverHealth(hooks.checks([], is_first=True))
     well, text = await health.report("readyz", set())
     assert not well
@@ -53,18 +53,18 @@ async def test_a_task_that_ended_though_it_runs_for_ever_is_not_well(caplog: pyt
         raise RuntimeError("a mistake of ours")
 
     running = spawn(asyncio.Event().wait(), "keep CustomResourceDefinitions")
-    checks = PostStart(asyncio.Event(), ping).checks([running], is_first=True)
+    checks = PostStartHooks(asyncio.Event(), ping).checks([running], is_first=True)
     assert await checks[KINDS]() == ""
     running.cancel()
     broken = spawn(fail(), "keep CustomResourceDefinitions")
     await asyncio.wait([running, broken])
-    checks = PostStart(asyncio.Event(), ping).checks([broken], is_first=True)
+    checks = PostStartHooks(asyncio.Event(), ping).checks([broken], is_first=True)
     assert "has ended" in await checks[KINDS]()
     assert "a mistake of ours" in caplog.text
 
 
 def test_workers_say_nothing_about_what_the_first_does_for_them() -> None:
-    checks = PostStart(asyncio.Event(), ping).checks([], is_first=False)
+    checks = PostStartHooks(asyncio.Event(), ping).checks([], is_first=False)
     assert ROLES in checks
     assert not {KINDS, "autoregister-completion", "poststarthook/bootstrap-controller"} & set(checks)
     assert STEPS[ROLES] == OBJECTS
@@ -88,13 +88,15 @@ async def test_what_extension_servers_and_clients_rely_on_comes_back(tmp_path: P
     lists = dict.fromkeys(map("requestheader-{}".format, ("username-headers", "uid-headers", "group-headers")), ())
     more = {"requestheader-extra-headers-prefix": (), "requestheader-allowed-names": ("ours",)}
     files = dict.fromkeys(("client-ca-file", "requestheader-client-ca-file"), str(authority))
-    keeping = asyncio.ensure_future(bootstrap.keep(Values({**files, **lists, **more}, frozenset()), objects, clock))
+    keeping = asyncio.ensure_future(
+        bootstrap.resync_forever(Values({**files, **lists, **more}, frozenset()), objects, clock)
+    )
 
     async def published() -> Any:
         clock.advance(21.0)
         for _ in range(10):
             await asyncio.sleep(0.01)
-        found = objects.get(info("configmaps"), *bootstrap.TRUST)
+        found = objects.get(info("configmaps"), *bootstrap.AUTHENTICATION_CONFIG_MAP)
         assert found is not None
         return found["data"]
 
@@ -105,10 +107,12 @@ async def test_what_extension_servers_and_clients_rely_on_comes_back(tmp_path: P
     authority.write_text("second\n")
     assert (await published())["client-ca-file"] == "first\nsecond\n"
     other = {"requestheader-allowed-names": '["theirs"]', "requestheader-group-headers": "nonsense"}
-    await objects.update(info("configmaps"), *bootstrap.TRUST, lambda old: {**old, "data": {**old["data"], **other}})
+    await objects.update(
+        info("configmaps"), *bootstrap.AUTHENTICATION_CONFIG_MAP, lambda old: {**old, "data": {**old["data"], **other}}
+    )
     data = await published()
     assert (data["requestheader-allowed-names"], data["requestheader-group-headers"]) == ('["theirs","ours"]', "[]")
     assert "requestheader-uid-headers" not in data
-    await objects.delete(info("configmaps"), *bootstrap.TRUST)
+    await objects.delete(info("configmaps"), *bootstrap.AUTHENTICATION_CONFIG_MAP)
     assert (await published())["client-ca-file"] == "second\n"
     keeping.cancel()

@@ -7,7 +7,15 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
 
-from apiserver.presence import LABEL, NAMESPACE, RENEW_SECONDS, TRACKING, VALUE, Presence, lease_name
+from apiserver.identity_lease import (
+    LABEL,
+    NAMESPACE,
+    RENEW_SECONDS,
+    TRACKING,
+    VALUE,
+    IdentityLeaseController,
+    lease_name,
+)
 from tests.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import START, MemoryObjects, info
 
@@ -21,7 +29,7 @@ def put_lease(objects: MemoryObjects, name: str, **spec: Any) -> None:
 
 @asynccontextmanager
 async def running(objects: MemoryObjects, clock: ManualClock) -> AsyncIterator[None]:
-    task = asyncio.ensure_future(Presence(objects, clock, "vm").keep())
+    task = asyncio.ensure_future(IdentityLeaseController(objects, clock, "vm").keep())
     await settle()
     yield
     task.cancel()

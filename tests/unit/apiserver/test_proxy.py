@@ -16,21 +16,21 @@ import httpx
 import pytest
 
 from apimachinery.errors import StatusError
-from apiserver.ports import AccessDecision, Admission, Attributes, Call, User
+from apiserver.interfaces import AccessDecision, Admission, Attributes, SubresourceRequest, User
 from apiserver.proxy import options as proxy
 from apiserver.proxy import target as proxy_target
 from apiserver.proxy.connections import relay
 from apiserver.proxy.forward import forwarded
 from apiserver.proxy.logs import kubelet_query
 from apiserver.proxy.options import Proxies
-from apiserver.proxy.target import Locator, ProxyTarget, Transport, choose_container
-from apiserver.request.exchange import Exchange
+from apiserver.proxy.target import ProxyTarget, ProxyTargetResolver, Transport, choose_container
+from apiserver.request.exchange import HttpExchange
 from apiserver.verbs.connect import connect
 from component_base.flags import FlagSet
 from component_base.pki import CertificateAuthority, Usage
 from component_base.rng import seeded
-from component_base.server_trust import JudgingContext
-from serving.host import HttpServer, HttpsServer
+from component_base.server_trust import VerifyingContext
+from serving.http_server import HttpServer, HttpsServer
 from tests.unit.apiserver.memory_objects import MemoryObjects, info
 
 JANE = User("jane")
@@ -115,7 +115,7 @@ class Cluster:
         parts = scope["path"].split("/")
         query = list(httpx.QueryParams(scope["query_string"].decode()).multi_items())
         verb = "create" if scope["method"] == "POST" else "get"
-        call = Call(info(parts[5]), parts[7], parts[4], parts[6], verb, JANE, query, {})
+        call = SubresourceRequest(info(parts[5]), parts[7], parts[4], parts[6], verb, JANE, query, {})
         try:
             await self.proxies.connectors[parts[5], parts[7]](call, scope, receive, send)
         except StatusError as error:
@@ -305,10 +305,10 @@ async def test_reading_alone_runs_no_commands(subresource: str) -> None:
     scope = {"method": "GET", "path": f"/api/v1/namespaces/web/pods/p/{subresource}", "headers": []}
     unused: Any = None
     with pytest.raises(StatusError) as refused:
-        await connect(core, Exchange(scope, unused, unused), info("pods"))
+        await connect(core, HttpExchange(scope, unused, unused), info("pods"))
     assert (refused.value.code, reached) == (403, [])
     rights.add("create")
-    await connect(core, Exchange(scope, unused, unused), info("pods"))
+    await connect(core, HttpExchange(scope, unused, unused), info("pods"))
     assert reached == [subresource]
 
 
@@ -339,7 +339,7 @@ class TestContainers:
 
 class TestRelays:
     @pytest.fixture
-    def locator(self) -> Locator:
+    def locator(self) -> ProxyTargetResolver:
         objects = MemoryObjects()
         ports = [{"containerPort": 8080}]
         objects.put(
@@ -362,9 +362,9 @@ class TestRelays:
         nodes = {"fair": "10.0.0.9", "mapped": "::ffff:127.0.0.1", "named": "localhost"}
         for name, ip in nodes.items():
             objects.put("nodes", name, status={"addresses": [{"type": "InternalIP", "address": ip}]})
-        return Locator(objects, ("InternalIP", "ExternalIP", "Hostname"), 10250, seeded(1))
+        return ProxyTargetResolver(objects, ("InternalIP", "ExternalIP", "Hostname"), 10250, seeded(1))
 
-    async def test_pods(self, locator: Locator) -> None:
+    async def test_pods(self, locator: ProxyTargetResolver) -> None:
         target = await locator.pod_port("web", "p")
         assert (target.scheme, target.authority) == ("http", "10.1.0.5:8080")
         target = await locator.pod_port("web", "https:p:9443")
@@ -381,17 +381,19 @@ class TestRelays:
             ("s:other", 503, 'no endpoints available for service "s:other"'),
         ],
     )
-    async def test_what_a_service_lacks(self, locator: Locator, identifier: str, code: int, message: str) -> None:
+    async def test_what_a_service_lacks(
+        self, locator: ProxyTargetResolver, identifier: str, code: int, message: str
+    ) -> None:
         with pytest.raises(StatusError) as caught:
             await locator.service_port("web", identifier)
         assert (caught.value.code, caught.value.message) == (code, message)
 
     @pytest.mark.parametrize("port", ["0", "65536", "+80", "8\u00b2", pytest.param("9" * 5000, id="long")])
-    async def test_a_port_that_is_none_is_a_bad_request(self, locator: Locator, port: str) -> None:
+    async def test_a_port_that_is_none_is_a_bad_request(self, locator: ProxyTargetResolver, port: str) -> None:
         with pytest.raises(StatusError, match="invalid port"):
             await locator.pod_port("web", f"p:{port}")
 
-    async def test_not_to_addresses_that_trust_us(self, locator: Locator) -> None:
+    async def test_not_to_addresses_that_trust_us(self, locator: ProxyTargetResolver) -> None:
         with pytest.raises(StatusError, match="address not allowed"):
             await locator.pod_port("web", "evil:80")
         with pytest.raises(StatusError, match="no endpoints available"):
@@ -401,7 +403,7 @@ class TestRelays:
                 await locator.node(f"{name}:6443")
         assert (await locator.node("fair:80")).authority == "10.0.0.9:80"
 
-    async def test_services_only_to_real_pods(self, locator: Locator) -> None:
+    async def test_services_only_to_real_pods(self, locator: ProxyTargetResolver) -> None:
         for name in ("s:http", "s:80", "http:s:http"):
             assert (await locator.service_port("web", name)).authority == "10.1.0.5:8080"
         with pytest.raises(StatusError, match='no service port 81 found for service "s"') as caught:
@@ -489,7 +491,7 @@ async def application(cluster: Cluster, pod: Any) -> AsyncIterator[None]:
 
     target = ProxyTarget("127.0.0.1", server.port, "http")
 
-    async def find(call: Call) -> Any:
+    async def find(call: SubresourceRequest) -> Any:
         return target
 
     cluster.proxies.connectors["pods", "proxy"] = partial(relay, cluster.proxies.transport, find)
@@ -502,5 +504,5 @@ def test_contexts_check_kubelets_by_default(tmp_path: Path) -> None:
     (tmp_path / "ca.crt").write_bytes(authority.certificate_pem)
     transport = Transport(authority=str(tmp_path / "ca.crt"))
     context = transport._context(is_kubelet=True, verify=True)
-    assert isinstance(context, JudgingContext)
+    assert isinstance(context, VerifyingContext)
     assert context.authorities == [authority.certificate]

@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from apimachinery.errors import StatusError
-from apiserver.request import queries
-from apiserver.request.exchange import Exchange
-from apiserver.verbs.core import write_of
+from apiserver.request import query_parameters
+from apiserver.request.exchange import HttpExchange
+from apiserver.verbs.handler_context import write_of
 
 LISTS = 'ListOptions.meta.k8s.io "" is invalid: '
 MATCH = "resourceVersionMatch: "
@@ -19,13 +19,13 @@ def nothing() -> None:
     """An empty selector selects everything and is valid."""
 
 
-def asking(query: str, method: str = "GET", path: str = "/api/v1/pods") -> Exchange:
+def asking(query: str, method: str = "GET", path: str = "/api/v1/pods") -> HttpExchange:
     scope: dict[str, Any] = {"method": method, "path": path, "query_string": query.encode(), "headers": []}
 
     async def nothing(*_: Any) -> Any:
         raise AssertionError("options are in the query")
 
-    return Exchange(scope, nothing, nothing)
+    return HttpExchange(scope, nothing, nothing)
 
 
 @pytest.mark.parametrize(
@@ -52,7 +52,7 @@ def asking(query: str, method: str = "GET", path: str = "/api/v1/pods") -> Excha
 )
 def test_lists(query: str, message: str) -> None:
     with pytest.raises(StatusError) as caught:
-        queries.list_options(asking(query), nothing)
+        query_parameters.list_options(asking(query), nothing)
     assert (caught.value.code, caught.value.reason, caught.value.message) == (422, "Invalid", LISTS + message)
 
 
@@ -75,7 +75,7 @@ def test_lists(query: str, message: str) -> None:
 )
 def test_watches(query: str, message: str) -> None:
     with pytest.raises(StatusError) as caught:
-        queries.list_options(asking(query), nothing, watch=True)
+        query_parameters.list_options(asking(query), nothing, watch=True)
     assert (caught.value.code, caught.value.message) == (422, LISTS + message)
 
 
@@ -95,7 +95,7 @@ def test_watches(query: str, message: str) -> None:
 )
 def test_what_cannot_be_read(query: str, message: str) -> None:
     with pytest.raises(StatusError) as caught:
-        queries.list_options(asking(query), nothing)
+        query_parameters.list_options(asking(query), nothing)
     assert (caught.value.code, caught.value.message) == (400, message)
 
 
@@ -137,7 +137,7 @@ def test_writes(method: str, query: str, message: str) -> None:
 
 
 def test_good_options_come_through() -> None:
-    options = queries.list_options(
+    options = query_parameters.list_options(
         asking("limit=5&resourceVersion=7&resourceVersionMatch=Exact&timeoutSeconds=3"), nothing
     )
     assert (options.limit, options.revision, options.match, options.timeout) == (5, 7, "Exact", 3)

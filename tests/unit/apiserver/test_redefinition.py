@@ -15,14 +15,14 @@ from apiserver.admission.policies import store as policies
 from apiserver.catalog import Catalog
 from apiserver.discovery.serve import resource_list
 from apiserver.encryption.store import UNREADABLE
-from apiserver.extensions.keeper import RETRY_SECONDS, Keeper
-from apiserver.extensions.kinds import DEFINITIONS, CustomKinds
+from apiserver.extensions.crd_controller import RETRY_SECONDS, CRDController
+from apiserver.extensions.crd_registry import CRDS, CRDRegistry
 from apiserver.registry.deletion import CLEANUP
 from apiserver.registry.objects import StoredObjects
 from apiserver.registry.writer import Writer
 from apiserver.storage import encoding
-from apiserver.storage.feed import Feed
 from apiserver.storage.listing import Lister, ListQuery
+from apiserver.storage.reflector import Reflector
 from apiserver.storage.store import ObjectStore
 from component_base.rng import seeded
 from component_base.rpc import Code, RpcError
@@ -30,7 +30,7 @@ from kubeclient.etcd3 import KeyValue, RangeResult
 from tests.manual_clock import ManualClock
 
 NAME = "things.example.com"
-DEFINITION, THINGS = DEFINITIONS.key("", NAME), "/registry/example.com/things/"
+DEFINITION, THINGS = CRDS.key("", NAME), "/registry/example.com/things/"
 LEAVING: Obj = {"deletionTimestamp": "2026-01-01T00:00:00Z", "finalizers": [CLEANUP]}
 
 
@@ -40,8 +40,8 @@ def definition(uid: str = "1", conversion: str = "None", **metadata: Any) -> Obj
     versions = [{"name": one, "served": True, "storage": one == "v1", "schema": schema} for one in ("v1", "v2")]
     spec = {"group": "example.com", "scope": "Cluster", "names": names, "versions": versions}
     return {
-        "kind": DEFINITIONS.kind,
-        "apiVersion": DEFINITIONS.api_version,
+        "kind": CRDS.kind,
+        "apiVersion": CRDS.api_version,
         "metadata": {"name": NAME, "uid": uid, "generation": 1, **metadata},
         "spec": {**spec, "conversion": {"strategy": conversion}},
         "status": {"acceptedNames": names, "conditions": [{"type": "Established", "status": "True"}]},
@@ -64,7 +64,7 @@ class Store:
     def __init__(self) -> None:
         self.kvs: dict[bytes, KeyValue] = {}
         self.newest = 1
-        self.feed: Feed
+        self.feed: Reflector
         #: Reads of ranges wait for it.
         self.answers = asyncio.Event()
         self.answers.set()
@@ -109,16 +109,16 @@ class Server:
     def __init__(self) -> None:
         self.clock, self.store, self.catalog = ManualClock(), Store(), Catalog()
         client: Any = self.store
-        self.feed = self.store.feed = Feed(client, self.clock)
-        self.feed.cache(DEFINITIONS).load([], 1, 0.0)
+        self.feed = self.store.feed = Reflector(client, self.clock)
+        self.feed.cache(CRDS).load([], 1, 0.0)
         self.feed.ready.set()
         writer = Writer(self.feed, ObjectStore(client, self.clock, self.feed.times), self.clock, seeded(1))
         self.objects = StoredObjects(self.feed, writer, self.clock)
         #: The calls of the conversion webhook; the test ends each.
         self.calls: list[asyncio.Future[None]] = []
         converter: Any = SimpleNamespace(convert=self._convert)
-        self.keeper = Keeper(
-            self.feed, self.objects, writer, CustomKinds(self.feed, self.catalog, converter), self.clock
+        self.keeper = CRDController(
+            self.feed, self.objects, writer, CRDRegistry(self.feed, self.catalog, converter), self.clock
         )
 
     async def _convert(self, conversion: Obj, target: Any, objs: Sequence[Obj]) -> list[Obj]:
@@ -252,7 +252,7 @@ async def test_a_watch_does_not_go_on_across_a_changed_definition(conversion: st
 async def test_a_policy_finds_its_parameters_before_any_client_has_asked_for_their_kind() -> None:
     """So it is after each start, too. Without parameters, such a binding lets every request pass."""
     server = Server()
-    store = policies.Store(server.objects, server.catalog, "validatingadmissionpolicies", policies.CompiledPolicy)
+    store = policies.PolicyStore(server.objects, server.catalog, "validatingadmissionpolicies", policies.CompiledPolicy)
     server.store.put(THINGS + "limit", thing("limit"))
     server.store.put(DEFINITION, definition())
     unused: Any = None

@@ -13,9 +13,9 @@ import pytest
 
 from apimachinery import Obj, names
 from apiserver.registry.cluster_ips import ip_address
-from apiserver.registry.services import ServiceSide
-from apiserver.repair import findings
-from apiserver.repair.upkeep import Upkeep
+from apiserver.registry.services import ServiceAllocators
+from apiserver.repair import allocation_checks
+from apiserver.repair.controller import RepairController
 from tests.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import START, MemoryObjects, info
 
@@ -45,7 +45,7 @@ def told(objects: MemoryObjects) -> list[tuple[str, str]]:
 @asynccontextmanager
 async def running(objects: MemoryObjects, clock: ManualClock) -> AsyncIterator[None]:
     services = SimpleNamespace(addresses=SimpleNamespace(networks=NETWORKS))
-    task = asyncio.ensure_future(Upkeep(objects, cast(ServiceSide, services), clock, "vm").run())
+    task = asyncio.ensure_future(RepairController(objects, cast(ServiceAllocators, services), clock, "vm").run())
     await after(clock, 1)
     yield
     task.cancel()
@@ -123,7 +123,7 @@ async def test_of_two_services_with_one_address_the_second_is_told() -> None:
 
 async def test_the_second_of_them_has_the_address_when_the_first_is_gone(monkeypatch: pytest.MonkeyPatch) -> None:
     """Otherwise it would be given to a third one."""
-    monkeypatch.setattr(Upkeep, "mend_ports", lambda self: asyncio.sleep(0))
+    monkeypatch.setattr(RepairController, "repair_ports", lambda self: asyncio.sleep(0))
     clock = ManualClock(START)
     objects = MemoryObjects(clock)
     put_service(objects, "web", IP)
@@ -240,7 +240,7 @@ def service(name: str, *listed: tuple[int, str], health: int = 0) -> Obj:
 def test_node_ports_are_those_of_the_services(
     services: list[Obj], written: set[int] | None, reasons: list[str], taken: set[int]
 ) -> None:
-    found = findings.judged(written, services, range(30000, 32768), {})
+    found = allocation_checks.check_node_ports(written, services, range(30000, 32768), {})
     assert ([one.reason for one in found.findings], set(found.taken)) == (reasons, taken)
 
 
@@ -249,7 +249,7 @@ def test_a_port_without_a_service_is_free_at_the_third_pass() -> None:
     written, seen = {30000}, []
     leaks: dict[int, int] = {}
     for _ in range(3):
-        found = findings.judged(written, [], range(30000, 32768), leaks)
+        found = allocation_checks.check_node_ports(written, [], range(30000, 32768), leaks)
         written, leaks = set(found.taken), dict(found.leaks)
         seen.append(written)
     assert seen == [{30000}, {30000}, set()]

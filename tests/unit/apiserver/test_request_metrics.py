@@ -11,14 +11,14 @@ from typing import Any
 
 import pytest
 
-from apiserver.authn import remembered as authn_metrics
+from apiserver.authn import cache as authn_metrics
 from apiserver.catalog import Catalog
-from apiserver.flowcontrol.gate import InFlight
+from apiserver.flowcontrol.limiter import InFlightRequests
 from apiserver.request import metrics
-from apiserver.request.exchange import Exchange
-from apiserver.request.head import RequestHead
+from apiserver.request.exchange import HttpExchange
 from apiserver.request.metrics import Series, key_of
-from apiserver.storage.store import StoreTimes
+from apiserver.request.request_info import RequestHead
+from apiserver.storage.store import EtcdMetrics
 from component_base.distribution import Distribution
 from component_base.metrics_text import Family
 from tests.manual_clock import ManualClock
@@ -63,9 +63,9 @@ def test_waiting_for_others_does_not_count_for_service_levels() -> None:
     assert series.seconds.sum == pytest.approx(7.31)
 
 
-def exchange_of(request: str, status: int) -> Exchange:
+def exchange_of(request: str, status: int) -> HttpExchange:
     nothing: Any = None
-    exchange = Exchange(scope_of(request), nothing, nothing)
+    exchange = HttpExchange(scope_of(request), nothing, nothing)
     exchange.status = status
     return exchange
 
@@ -102,7 +102,7 @@ def test_bodies_of_writes_are_counted_by_what_is_written() -> None:
 
 async def test_calls_to_the_store_are_counted_by_what_their_keys_belong_to() -> None:
     clock = ManualClock()
-    times = StoreTimes(clock)
+    times = EtcdMetrics(clock)
     with times.of("create", "/registry/services/specs/a/b"):
         clock.advance(0.3)
     with suppress(ValueError), times.of("get", "/registry/a.example.com/things/a/b"):
@@ -126,7 +126,7 @@ async def test_credentials_are_counted_whether_they_are_remembered_or_not(monkey
     )
     authn_metrics._durations["success"].observe(0.5)
     for name in ("admin", "admin", "a@example.com", "somebody"):
-        authn_metrics.recognised(name)
+        authn_metrics.count_authenticated(name)
     text = text_of([*authn_metrics.families(), *authn_metrics._users._families()])
     assert {
         name: _sample(text, name)
@@ -149,7 +149,7 @@ def _sample(text: str, name: str) -> float:
 
 
 def test_the_most_requests_of_the_last_second_are_told() -> None:
-    in_flight = InFlight()
+    in_flight = InFlightRequests()
     for _ in range(3):
         in_flight.enter(False, 10.0)
     in_flight.enter(True, 10.2)

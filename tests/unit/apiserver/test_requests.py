@@ -14,13 +14,13 @@ from apiserver.discovery.serve import aggregated_version
 from apiserver.openapi import documents as openapi
 from apiserver.registry import deletion
 from apiserver.registry.metadata import check_preconditions
-from apiserver.request.exchange import Exchange
-from apiserver.request.head import (
+from apiserver.request.exchange import HttpExchange
+from apiserver.request.request_info import (
     PLAIN,
     PROTOBUF,
     YAML,
     Representation,
-    RequestTarget,
+    RequestInfo,
     negotiate,
     parse,
     takes_gzip,
@@ -57,7 +57,7 @@ def test_paths_are_taken_apart(method: str, path: str, expected: tuple[str, ...]
 
 
 def test_plain_paths_are_no_resources() -> None:
-    assert parse("GET", "/healthz", {}) == RequestTarget("/healthz", "get")
+    assert parse("GET", "/healthz", {}) == RequestInfo("/healthz", "get")
     assert not parse("GET", "/apis/apps/v1", {}).resource
     assert parse("GET", "/api/v1/pods", {"watch": "true"}).verb == "watch"
     assert parse("GET", "/api/v1/pods", {"watch": "0"}).verb == "list"
@@ -132,7 +132,7 @@ async def test_refusals_are_indented_for_people(agent: str, indented: bool) -> N
         raise AssertionError("a refusal reads no body")
 
     scope = {"method": "GET", "path": "/api", "query_string": b"", "headers": [(b"user-agent", agent.encode())]}
-    await Exchange(scope, receive, send).refuse(errors.unauthorized())
+    await HttpExchange(scope, receive, send).refuse(errors.unauthorized())
     assert sent[0]["status"] == 401
     assert (b'\n  "code": 401' in sent[1]["body"]) is indented
 

@@ -7,9 +7,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from apiserver.proxy.rewriting import MAX_TAG, MAX_UNPACKED, Links, Page, Unpacked
+from apiserver.proxy.link_rewriting import MAX_TAG, MAX_UNPACKED, Decompressor, HtmlRewriter, UrlRewriter
 
-LINKS = Links("/api/v1/namespaces/x/pods/p/proxy", frozenset(("10.0.0.1:80", "api:6443")))
+LINKS = UrlRewriter("/api/v1/namespaces/x/pods/p/proxy", frozenset(("10.0.0.1:80", "api:6443")))
 PREFIX = b"/api/v1/namespaces/x/pods/p/proxy"
 
 PAGE = b"""<!DOCTYPE html><html><head><link rel=stylesheet href=/style.css>
@@ -44,7 +44,7 @@ def test_one_link(url: str, rewritten: str) -> None:
     assert LINKS.rewrite(url) == rewritten
 
 
-def rewritten(page: Page, pieces: list[bytes]) -> bytes:
+def rewritten(page: HtmlRewriter, pieces: list[bytes]) -> bytes:
     return b"".join([*(page.feed(piece) for piece in pieces), page.end()])
 
 
@@ -52,30 +52,30 @@ def rewritten(page: Page, pieces: list[bytes]) -> bytes:
 def test_a_page_comes_out_the_same_however_it_was_cut(cuts: list[int]) -> None:
     edges = [0, *sorted(cuts), len(PAGE)]
     pieces = [PAGE[start:end] for start, end in itertools.pairwise(edges)]
-    assert rewritten(Page(LINKS), pieces) == WANTED
+    assert rewritten(HtmlRewriter(LINKS), pieces) == WANTED
 
 
 @given(st.binary(max_size=300))
 def test_what_holds_no_link_is_not_changed(data: bytes) -> None:
     data = data.replace(b"=", b"")
-    assert rewritten(Page(LINKS), [data[:7], data[7:]]) == data
+    assert rewritten(HtmlRewriter(LINKS), [data[:7], data[7:]]) == data
 
 
 def test_a_tag_without_end_is_passed_on() -> None:
-    page = Page(LINKS)
+    page = HtmlRewriter(LINKS)
     endless = b"<a href='" + b"x" * (MAX_TAG + 10)
     assert page.feed(endless) == endless
 
 
 def test_packed_pages_are_unpacked() -> None:
-    unpacked = Unpacked("gzip")
+    unpacked = Decompressor("gzip")
     packed = gzip.compress(b"page" * 100)
     assert b"".join((*unpacked.feed(packed[:9]), *unpacked.feed(packed[9:]))) == b"page" * 100
     with pytest.raises(KeyError):
-        Unpacked("br")
+        Decompressor("br")
 
 
 def test_a_page_that_unpacks_to_very_much_comes_in_pieces() -> None:
-    pieces = [len(piece) for piece in Unpacked("gzip").feed(gzip.compress(bytes(8 << 20)))]
+    pieces = [len(piece) for piece in Decompressor("gzip").feed(gzip.compress(bytes(8 << 20)))]
     assert sum(pieces) == 8 << 20
     assert max(pieces) <= MAX_UNPACKED

@@ -11,9 +11,9 @@ from unittest.mock import AsyncMock
 import orjson
 import pytest
 
-from apiserver.health import ApiserverHealth, PostStart, ping
-from apiserver.ports import AccessDecision, Attributes, Credentials, User
-from apiserver.request.exchange import Exchange
+from apiserver.health import ApiserverHealth, PostStartHooks, ping
+from apiserver.interfaces import AccessDecision, Attributes, Credentials, User
+from apiserver.request.exchange import HttpExchange
 from apiserver.server import MASTERS, ApiServer, RequestLimits
 from component_base.clock import SystemClock
 from tests.manual_clock import ManualClock
@@ -49,7 +49,7 @@ class Asking:
         self.sent.append(message)
 
 
-async def for_ever(exchange: Exchange) -> None:
+async def for_ever(exchange: HttpExchange) -> None:
     await asyncio.Event().wait()
 
 
@@ -63,7 +63,7 @@ async def test_open_watches_keep_nobody_from_writing() -> None:
     """A server without priorities, which runs only this many writes at a time."""
     begun = asyncio.Event()
 
-    async def answered(exchange: Exchange) -> None:
+    async def answered(exchange: HttpExchange) -> None:
         if exchange.target.verb == "watch":
             begun.set()
             await asyncio.Event().wait()
@@ -131,7 +131,7 @@ async def test_paths_with_empty_segments_lead_nowhere() -> None:
     """Everybody may read the discovery paths, and these paths look similar."""
     reached: list[str] = []
 
-    def elsewhere(exchange: Exchange) -> None:
+    def elsewhere(exchange: HttpExchange) -> None:
         reached.append(exchange.path)
 
     core: Any = SimpleNamespace(clock=SystemClock(), traffic=SimpleNamespace(is_on=False))
@@ -146,7 +146,7 @@ async def test_paths_with_empty_segments_lead_nowhere() -> None:
 async def test_a_start_that_is_going_on_is_no_reason_to_warn_but_a_failed_check_is(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    health, starting = ApiserverHealth(PostStart(asyncio.Event(), ping).checks([], is_first=True)), server(60)
+    health, starting = ApiserverHealth(PostStartHooks(asyncio.Event(), ping).checks([], is_first=True)), server(60)
     starting.shell = AsyncMock(side_effect=health.__call__)
 
     async def warnings() -> list[str]:

@@ -9,7 +9,7 @@ import pytest
 
 from apimachinery.errors import StatusError
 from apiserver.registry import node_ports
-from apiserver.registry.node_ports import NodePorts
+from apiserver.registry.node_ports import NodePortAllocator
 from apiserver.storage.store import ObjectStore
 from component_base.rng import seeded
 from kubeclient.etcd3 import KeyValue
@@ -40,7 +40,7 @@ def service(*ports: dict[str, Any], **spec: Any) -> dict[str, Any]:
 
 async def settled(new: dict[str, Any], old: dict[str, Any] | None = None) -> tuple[list[int], int]:
     """The Service's node ports and its port for health checks, or StatusError. 31000 is taken."""
-    ports = NodePorts(cast(ObjectStore, OneKey()), range(30000, 32768), seeded(1))
+    ports = NodePortAllocator(cast(ObjectStore, OneKey()), range(30000, 32768), seeded(1))
     await ports.take([31000], 0)
     if old is not None:
         await node_ports.take(ports, old, None, [], dry_run=False)

@@ -12,9 +12,9 @@ import pytest
 from apimachinery import Obj
 from apimachinery.errors import StatusError
 from apimachinery.resources import ResourceInfo
-from apiserver.kubernetes_service import DefaultRange, KubernetesService
-from apiserver.registry.cluster_ips import AddressRefused, ClusterIPs
-from apiserver.registry.services import ServiceSide
+from apiserver.kubernetes_service import DefaultServiceCIDRController, KubernetesService
+from apiserver.registry.cluster_ips import ClusterIPAllocator, IPAllocationError
+from apiserver.registry.services import ServiceAllocators
 from apiserver.storage.store import ObjectStore
 from component_base.rng import seeded
 from component_base.rpc import Code, RpcError
@@ -33,13 +33,13 @@ def put_range(objects: MemoryObjects, name: str, *cidrs: str, ready: str = "", *
     objects.put("servicecidrs", name, group=NETWORKING, metadata=metadata, spec=spec, status=status)
 
 
-def allocator(objects: MemoryObjects) -> ClusterIPs:
+def allocator(objects: MemoryObjects) -> ClusterIPAllocator:
     put_range(objects, "kubernetes", str(FLAG[0]), ready="True")
-    return ClusterIPs(objects, FLAG, seeded(1))
+    return ClusterIPAllocator(objects, FLAG, seeded(1))
 
 
-async def taken(addresses: ClusterIPs, count: int, family: str = "IPv4") -> list[str]:
-    return [await addresses.take_any(family, "n", f"s{number}", False) for number in range(count)]
+async def taken(addresses: ClusterIPAllocator, count: int, family: str = "IPv4") -> list[str]:
+    return [await addresses.allocate_next(family, "n", f"s{number}", False) for number in range(count)]
 
 
 async def test_the_range_of_the_flag_is_used_up_first() -> None:
@@ -49,7 +49,7 @@ async def test_the_range_of_the_flag_is_used_up_first() -> None:
     put_range(objects, "tiny", "10.2.0.0/32", "fd00::/112")
     found = await taken(addresses, 4)
     assert [set(found[:2]), set(found[2:])] == [{"10.96.0.1", "10.96.0.2"}, {"10.1.0.1", "10.1.0.2"}]
-    with pytest.raises(AddressRefused, match="range is full"):
+    with pytest.raises(IPAllocationError, match="range is full"):
         await taken(addresses, 1)
     assert (await taken(addresses, 1, "IPv6"))[0].startswith("fd00::")
 
@@ -70,10 +70,10 @@ async def test_a_range_that_is_not_ready_or_being_deleted_gives_no_new_addresses
     put_range(objects, "a", "10.1.0.0/24")
     await addresses.take("10.1.0.5", "n", "s", False)
     put_range(objects, "a", "10.1.0.0/24", **state)
-    with pytest.raises(AddressRefused, match=MISMATCH):
+    with pytest.raises(IPAllocationError, match=MISMATCH):
         await addresses.take("10.1.0.6", "n", "t", False)
     await taken(addresses, 2)
-    with pytest.raises(AddressRefused, match="range is full"):
+    with pytest.raises(IPAllocationError, match="range is full"):
         await taken(addresses, 1)
     assert ipaddress.ip_network("10.1.0.0/24") in addresses.networks, "Services keep the addresses that they have"
     await addresses.give_back("10.1.0.5")
@@ -83,14 +83,14 @@ async def test_a_range_that_is_not_ready_or_being_deleted_gives_no_new_addresses
 @pytest.mark.parametrize("address", ["192.0.2.1", "10.96.0.0", "10.96.0.3", "fd00::1"])
 async def test_an_address_outside_of_all_ranges_is_refused(address: str) -> None:
     addresses = allocator(MemoryObjects())
-    with pytest.raises(AddressRefused, match=MISMATCH):
+    with pytest.raises(IPAllocationError, match=MISMATCH):
         await addresses.take(address, "n", "s", False)
 
 
 async def test_of_two_equal_requests_at_once_one_is_refused_and_does_not_free_the_others_address() -> None:
     addresses = allocator(MemoryObjects())
     await addresses.take("10.96.0.1", "n", "s", False)
-    with pytest.raises(AddressRefused, match="already allocated"):
+    with pytest.raises(IPAllocationError, match="already allocated"):
         await addresses.take("10.96.0.1", "n", "s", False)
 
 
@@ -107,7 +107,7 @@ async def test_a_deleted_range_is_gone_and_the_flag_counts_until_its_object_exis
 async def test_a_service_for_which_no_address_is_left() -> None:
     objects = MemoryObjects()
     await taken(allocator(objects), 2)
-    side = ServiceSide(objects, cast(ObjectStore, None), FLAG, range(30000, 30010), seeded(1))
+    side = ServiceAllocators(objects, cast(ObjectStore, None), FLAG, range(30000, 30010), seeded(1))
     new = {"metadata": {"name": "s", "namespace": "n"}, "spec": {"type": "ClusterIP", "ports": [{"port": 1}]}}
     with pytest.raises(StatusError, match='failed to allocate a serviceIP for Service "s": range is full') as caught:
         await side.prepare(new, None, False)
@@ -236,7 +236,7 @@ async def test_a_default_range_that_contradicts_the_flag_is_reported_once(
     condition = {"type": "Ready", "status": ready, "reason": "Terminating", "message": "still in use"}
     status = {"conditions": [condition]}
     objects.put("servicecidrs", "kubernetes", group=NETWORKING, spec={"cidrs": cidrs}, status=status)
-    kept = DefaultRange(objects, ["10.96.0.0/30"], objects.clock)
+    kept = DefaultServiceCIDRController(objects, ["10.96.0.0/30"], objects.clock)
     for _ in range(2):
         await kept.ensure()
     assert [one.getMessage() for one in caplog.records] == ([f"the ServiceCIDR kubernetes: {told}"] if told else [])
@@ -246,7 +246,7 @@ async def test_a_lost_answer_about_its_address_does_not_keep_the_ports_of_a_dele
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Nor does the deletion fail, which has happened."""
-    side = ServiceSide(MemoryObjects(), cast(ObjectStore, None), FLAG, range(30000, 30010), seeded(1))
+    side = ServiceAllocators(MemoryObjects(), cast(ObjectStore, None), FLAG, range(30000, 30010), seeded(1))
     freed: list[int] = []
 
     async def give_back_address(address: str) -> None:

@@ -13,16 +13,16 @@ import pytest
 
 from apimachinery import errors
 from apiserver.encryption.store import UNREADABLE
-from apiserver.ports import Admission, AdmissionRequest
+from apiserver.interfaces import Admission, AdmissionRequest
 from apiserver.registry.deletion import Options
 from apiserver.registry.objects import StoredObjects
-from apiserver.registry.writer import Write, Writer
-from apiserver.storage import cache as caching
+from apiserver.registry.writer import WriteContext, Writer
 from apiserver.storage import encoding
-from apiserver.storage.cache import ADDED, DELETED, MODIFIED, CacheEntry, Change, ResourceCache
+from apiserver.storage import watch_cache as caching
 from apiserver.storage.encoding import Indexer
-from apiserver.storage.feed import Feed
-from apiserver.storage.listing import EXACT, Lister, ListQuery, Token, page, parse_token
+from apiserver.storage.listing import EXACT, ContinueToken, Lister, ListQuery, page, parse_token
+from apiserver.storage.reflector import Reflector
+from apiserver.storage.watch_cache import ADDED, DELETED, MODIFIED, CacheEntry, Change, ResourceCache
 from apiserver.storage.watchers import Watcher, WatchGroup, WatchHub
 from component_base.rng import seeded
 from component_base.rpc import Code, RpcError
@@ -95,7 +95,7 @@ def test_an_object_that_cannot_be_decrypted_is_not_a_deleted_one() -> None:
 
 def test_changes_while_a_collection_is_read_again_are_kept() -> None:
     made = loaded("x", "y")
-    made.begin_again()
+    made.begin_relist()
     made.apply("a/x", value("x", l="1"), 12, 0, 0.0)
     made.apply("a/y", None, 13, 0, 0.0)
     made.load([("a/x", value("x"), 1, 0), ("a/y", value("y"), 2, 0)], 11, 0.0)
@@ -144,11 +144,13 @@ class BusyStore:
 
 
 @pytest.mark.parametrize(
-    "query", [ListQuery("a", revision=10, match=EXACT), ListQuery("a", token=Token(10, "a/"))], ids=["exact", "page"]
+    "query",
+    [ListQuery("a", revision=10, match=EXACT), ListQuery("a", token=ContinueToken(10, "a/"))],
+    ids=["exact", "page"],
 )
 async def test_a_past_revision_is_not_shown_with_later_changes(query: ListQuery) -> None:
     unused: Any = None
-    cache, feed = loaded("x", "y"), Feed(unused, ManualClock())
+    cache, feed = loaded("x", "y"), Reflector(unused, ManualClock())
     feed.revision = 10
     store: Any = BusyStore(cache)
     found = await Lister(store, feed).list(cache, query)
@@ -157,12 +159,14 @@ async def test_a_past_revision_is_not_shown_with_later_changes(query: ListQuery)
 
 @pytest.mark.parametrize("began", [0, 11])
 @pytest.mark.parametrize(
-    "query", [ListQuery("a", revision=10, match=EXACT), ListQuery("a", token=Token(10, "a/"))], ids=["exact", "page"]
+    "query",
+    [ListQuery("a", revision=10, match=EXACT), ListQuery("a", token=ContinueToken(10, "a/"))],
+    ids=["exact", "page"],
 )
 async def test_a_past_revision_has_what_was_deleted_before_the_cache_was_filled(query: ListQuery, began: int) -> None:
     """So it is after a restart of the apiserver: no object that is left tells of the deletion."""
     unused: Any = None
-    cache, feed = ResourceCache("/registry/configmaps/", Indexer()), Feed(unused, ManualClock())
+    cache, feed = ResourceCache("/registry/configmaps/", Indexer()), Reflector(unused, ManualClock())
     cache.load([("a/y", value("y"), 2, 0)], 12, 0.0, began)
     feed.revision = 12
     store: Any = BusyStore(cache)
@@ -215,7 +219,7 @@ def test_pages_continue_behind_the_last_key() -> None:
     assert [entry.name for entry in first.entries] == ["v", "w"]
     assert first.remaining == 3
     assert first.token is not None
-    assert parse_token(first.token.text()) == Token(10, "w\0")
+    assert parse_token(first.token.text()) == ContinueToken(10, "w\0")
     second = page(made, ListQuery("a", limit=9), "a/w", 10)
     assert [entry.name for entry in second.entries] == ["x", "y", "z"]
     assert second.token is None
@@ -223,7 +227,7 @@ def test_pages_continue_behind_the_last_key() -> None:
     assert (picked.token, picked.remaining) == (None, None)
 
 
-@pytest.mark.parametrize("text", ["", "!", "e30", Token(5, "../x\0").text(), Token(0, "x").text()])
+@pytest.mark.parametrize("text", ["", "!", "e30", ContinueToken(5, "../x\0").text(), ContinueToken(0, "x").text()])
 def test_bad_tokens_are_refused(text: str) -> None:
     with pytest.raises(errors.StatusError) as refused:
         parse_token(text)
@@ -423,7 +427,7 @@ def test_the_collector_has_nothing_to_look_at() -> None:
 @pytest.mark.odd_objects
 def test_an_object_that_a_part_of_the_server_cannot_take_stops_no_other() -> None:
     unused: Any = None
-    feed, maps, heard = Feed(unused, ManualClock()), require("v1", "configmaps"), []
+    feed, maps, heard = Reflector(unused, ManualClock()), require("v1", "configmaps"), []
     StoredObjects(feed, unused, unused).on_change(maps, lambda old, new: heard.append(new["data"]))  # type: ignore[index]
     cache = feed.cache(maps)
     cache.load([], 1, 0.0)
@@ -524,9 +528,9 @@ async def test_a_taken_name_is_that_of_the_stored_object(dry_run: bool) -> None:
 
     unused: Any = None
     store: Any = SimpleNamespace(latest=latest, raw=latest, create=create)
-    writer = Writer(Feed(unused, ManualClock()), store, ManualClock(), seeded(1))
+    writer = Writer(Reflector(unused, ManualClock()), store, ManualClock(), seeded(1))
     with pytest.raises(errors.StatusError, match='object is being deleted: configmaps "x" already exists'):
-        await writer.create(require("v1", "configmaps"), body, Write(dry_run=dry_run))
+        await writer.create(require("v1", "configmaps"), body, WriteContext(dry_run=dry_run))
 
 
 async def test_a_refused_update_leaves_nothing_for_the_garbage_collector() -> None:
@@ -544,7 +548,7 @@ async def test_a_refused_update_leaves_nothing_for_the_garbage_collector() -> No
     writer = Writer(feed, store, ManualClock(), seeded(1))
     gc.collect()
     with suppress(errors.StatusError):
-        await writer.update(info, "a", "x", change, Write())
+        await writer.update(info, "a", "x", change, WriteContext())
     assert gc.collect() == 0
 
 
@@ -570,7 +574,7 @@ async def test_who_changes_nothing_gets_the_newest_state() -> None:
     store: Any = SimpleNamespace(latest=latest)
     feed: Any = SimpleNamespace(cache=lambda _: cache, fresh=fresh, has_all=lambda _: True)
     writer = Writer(feed, store, ManualClock(), seeded(1))
-    written = await writer.delete(info, "a", "p", Options(grace=50), Write())
+    written = await writer.delete(info, "a", "p", Options(grace=50), WriteContext())
     assert written.entry.shared()["metadata"]["deletionGracePeriodSeconds"] == 5
 
 
@@ -596,4 +600,4 @@ async def test_admission_judges_the_object_that_is_deleted_not_an_earlier_one() 
     writer = Writer(feed, store, ManualClock(), seeded(1))
     writer.admission = Guard()
     with pytest.raises(errors.StatusError, match="it is protected"):
-        await writer.delete(require("v1", "configmaps"), "a", "x", Options(), Write())
+        await writer.delete(require("v1", "configmaps"), "a", "x", Options(), WriteContext())

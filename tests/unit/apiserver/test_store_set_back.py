@@ -3,7 +3,7 @@
 import asyncio
 from unittest.mock import AsyncMock, Mock
 
-from apiserver.storage.feed import Feed
+from apiserver.storage.reflector import Reflector
 from component_base.clock import SystemClock
 from kinds.resources import require
 from kubeclient.etcd3 import KeyValue, RangeResult
@@ -17,7 +17,7 @@ async def test_no_list_has_the_restored_objects_and_the_later_revision() -> None
         RangeResult([KeyValue(b"/registry/configmaps/a/lost", LOST, 50)], 1, False, 50),
         RangeResult([], 0, False, 5),
     )
-    feed = Feed(Mock(range=AsyncMock(side_effect=[later, restored])), SystemClock())
+    feed = Reflector(Mock(range=AsyncMock(side_effect=[later, restored])), SystemClock())
     maps = feed.cache(require("v1", "configmaps"))
     feed.cache(require("v1", "pods"))
     feed.ready.set()

@@ -10,7 +10,7 @@ from typing import Any, cast
 import orjson
 
 from apimachinery import timestamps
-from apiserver.storage import old_revisions
+from apiserver.storage import compactor
 from kubeclient.etcd3 import EtcdClient, KeyValue
 
 WRITES = 100_000
@@ -29,13 +29,13 @@ class Store:
             events = []
             for revision in range(first, first + 1000):
                 value = orjson.dumps({"spec": {"renewTime": timestamps.format(10.0 * revision)}})
-                events.append(KeyValue(old_revisions.TRUSTED[0], value, revision))
+                events.append(KeyValue(compactor.TRUSTED[0], value, revision))
             yield events
 
 
 async def test_a_long_history_is_thinned_out_evenly_up_to_now() -> None:
-    found = await old_revisions.marks(cast(EtcdClient, Store()), 10.0 * WRITES + 1)
-    assert len(found) <= old_revisions.MAXIMUM_MARKS + 1
+    found = await compactor.revision_timeline(cast(EtcdClient, Store()), 10.0 * WRITES + 1)
+    assert len(found) <= compactor.MAXIMUM_MARKS + 1
     assert found[-1] == (10.0 * WRITES + 1, WRITES + 5)
     gaps = {later - earlier for (_, earlier), (_, later) in itertools.pairwise(found[:-1])}
     assert len(gaps) == 1

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from apiserver.storage import encoding
-from apiserver.storage.cache import CacheEntry, Hint, ResourceCache
 from apiserver.storage.encoding import Indexer
+from apiserver.storage.watch_cache import CacheEntry, IndexHint, ResourceCache
 from apiserver.storage.watchers import Watcher, WatchGroup, WatchHub
 
 MANY = 1000
@@ -28,7 +28,7 @@ class Bed:
         self.tried = 0
         self._revision = 1
 
-    def watch(self, hint: Hint | None, namespace: str = "") -> Watcher:
+    def watch(self, hint: IndexHint | None, namespace: str = "") -> Watcher:
         def matches(entry: CacheEntry) -> bool:
             self.tried += 1
             return hint is None or entry.hinted(hint[0], hint[1]) in hint[2:]
@@ -83,7 +83,12 @@ def test_a_selection_is_entered_changed_and_left() -> None:
 
 def test_nothing_is_left_of_who_leaves() -> None:
     bed = Bed()
-    hints: list[Hint | None] = [("label", "c", "red"), ("label", "c", "blue"), ("field", "metadata.name", "x"), None]
+    hints: list[IndexHint | None] = [
+        ("label", "c", "red"),
+        ("label", "c", "blue"),
+        ("field", "metadata.name", "x"),
+        None,
+    ]
     watchers = [bed.watch(hint) for hint in hints]
     assert bed.hub.watchers == 4
     for hint, watcher in zip(hints, watchers, strict=True):

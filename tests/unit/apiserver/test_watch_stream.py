@@ -10,10 +10,10 @@ import pytest
 
 from apimachinery.errors import StatusError
 from apimachinery.resources import ResourceInfo
-from apiserver.request.exchange import Exchange
-from apiserver.request.head import Representation
-from apiserver.request.traffic import Traffic
-from apiserver.storage.feed import Feed, too_large
+from apiserver.request.exchange import HttpExchange
+from apiserver.request.request_info import Representation
+from apiserver.request.traffic import TrafficRecorder
+from apiserver.storage.reflector import Reflector, too_large
 from apiserver.storage.watchers import Watcher
 from apiserver.verbs.render import Renderer
 from apiserver.verbs.watch import BEFORE_END_SECONDS, WatchStream, changes_since, watch
@@ -109,8 +109,8 @@ async def test_changes_can_be_waited_for_and_a_state_to_come_cannot(initial: boo
 
 
 async def test_a_read_that_has_given_up_leaves_nothing_behind(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("apiserver.storage.feed.PATIENCE_SECONDS", 0.001)
-    feed = Feed(SimpleNamespace(), ManualClock())  # type: ignore[arg-type]
+    monkeypatch.setattr("apiserver.storage.reflector.FRESHNESS_TIMEOUT_SECONDS", 0.001)
+    feed = Reflector(SimpleNamespace(), ManualClock())  # type: ignore[arg-type]
     with pytest.raises(StatusError, match="Too large resource version"):
         await feed.reached(1 << 60)
     assert feed._waiting == []
@@ -120,7 +120,7 @@ async def test_a_watch_whose_first_object_cannot_be_shown_leaves_nothing_behind(
     """Its client would ask again every second, and each watcher that stays would collect all events."""
     unused: Any = None
     info, clock = require("v1", "configmaps"), ManualClock()
-    feed = Feed(unused, clock)
+    feed = Reflector(unused, clock)
     stored = b'{"kind":"ConfigMap","apiVersion":"v1","metadata":{"name":"x","namespace":"a"}}'
     feed.cache(info).load([("a/x", stored, 2, 0)], 2, 0.0)
 
@@ -129,12 +129,12 @@ async def test_a_watch_whose_first_object_cannot_be_shown_leaves_nothing_behind(
 
     renderer = SimpleNamespace(shown=None, view=(), event=event)
     core: Any = SimpleNamespace(
-        feed=feed, clock=clock, traffic=Traffic(clock, feed.times), renderer=lambda *_: renderer
+        feed=feed, clock=clock, traffic=TrafficRecorder(clock, feed.times), renderer=lambda *_: renderer
     )
     query = b"watch=1&resourceVersion=0&timeoutSeconds=60"
     scope = {"type": "http", "method": "GET", "path": info.path(), "query_string": query, "headers": []}
     with pytest.raises(ValueError, match="no form"):
-        await watch(core, Exchange(scope, unused, unused), info)
+        await watch(core, HttpExchange(scope, unused, unused), info)
     assert feed.hub(info).watchers == 0
 
 
@@ -142,7 +142,7 @@ async def test_a_watch_whose_first_object_cannot_be_shown_leaves_nothing_behind(
 async def test_an_open_watch_keeps_nothing_that_it_has_sent(since: int) -> None:
     unused: Any = None
     info, clock = require("v1", "configmaps"), ManualClock()
-    feed, event, sent = Feed(unused, clock), bytes(100), bytearray()
+    feed, event, sent = Reflector(unused, clock), bytes(100), bytearray()
     cache = feed.cache(info)
     cache.load([], 1, 0.0)
     cache.apply("a/x", b'{"kind":"ConfigMap","apiVersion":"v1","metadata":{"name":"x","namespace":"a"}}', 2, 0, 0.0)
@@ -157,12 +157,12 @@ async def test_an_open_watch_keeps_nothing_that_it_has_sent(since: int) -> None:
 
     renderer = SimpleNamespace(shown=None, view=(), event=lambda *_: event)
     core: Any = SimpleNamespace(
-        feed=feed, clock=clock, traffic=Traffic(clock, feed.times), renderer=lambda *_: renderer
+        feed=feed, clock=clock, traffic=TrafficRecorder(clock, feed.times), renderer=lambda *_: renderer
     )
     query = b"watch=1&resourceVersion=%d&timeoutSeconds=600" % since
     scope = {"type": "http", "method": "GET", "path": info.path(), "query_string": query, "headers": []}
     before, client = references(), asyncio.Queue[Any]()
-    watching = asyncio.create_task(watch(core, Exchange(scope, client.get, send), info))
+    watching = asyncio.create_task(watch(core, HttpExchange(scope, client.get, send), info))
     await until(lambda: sent == event)
     assert references() == before
     assert not watching.done()

@@ -1,8 +1,8 @@
 """What the audit log says of mutating webhooks."""
 
-from apiserver.admission.webhook_records import note_mutation
-from apiserver.ports import ANONYMOUS, AdmissionRequest, Operation
-from apiserver.webhooks.hooks import Webhook
+from apiserver.admission.webhook_telemetry import note_mutation
+from apiserver.interfaces import ANONYMOUS, AdmissionRequest, Operation
+from apiserver.webhooks.matching import Webhook
 from kinds.resources import require
 
 

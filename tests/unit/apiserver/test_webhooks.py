@@ -11,10 +11,10 @@ import pytest
 
 from apimachinery import Obj
 from apiserver.catalog import Catalog
-from apiserver.ports import AdmissionRequest, Operation, User
-from apiserver.webhooks import review
-from apiserver.webhooks.callers import Callers
-from apiserver.webhooks.hooks import Asked, Hooks, Invocation, Webhook, matches
+from apiserver.interfaces import AdmissionRequest, Operation, User
+from apiserver.webhooks import admission_review
+from apiserver.webhooks.credentials import WebhookCredentials
+from apiserver.webhooks.matching import Invocation, RuleAttributes, Webhook, WebhookIndex, matches
 from tests.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import MemoryObjects, info
 
@@ -25,8 +25,8 @@ def rule(**parts: Any) -> Obj:
     return {"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["*"], "resources": ["*"], **parts}
 
 
-def asked(plural: str = "pods", group: str = "", subresource: str = "", namespaced: bool = True) -> Asked:
-    return Asked(info(plural, group), subresource, Operation.CREATE, namespaced)
+def asked(plural: str = "pods", group: str = "", subresource: str = "", namespaced: bool = True) -> RuleAttributes:
+    return RuleAttributes(info(plural, group), subresource, Operation.CREATE, namespaced)
 
 
 @pytest.mark.parametrize(
@@ -49,7 +49,7 @@ def asked(plural: str = "pods", group: str = "", subresource: str = "", namespac
         ({"scope": "Namespaced"}, asked("nodes", namespaced=False), False),
     ],
 )
-def test_rules(parts: Obj, about: Asked, expected: bool) -> None:
+def test_rules(parts: Obj, about: RuleAttributes, expected: bool) -> None:
     assert matches(rule(**parts), about, about.info) is expected
 
 
@@ -58,13 +58,13 @@ def put(objects: MemoryObjects, name: str, *hooks: Obj) -> None:
     objects.put("validatingwebhookconfigurations", name, "", GROUP, webhooks=named)
 
 
-def names(hooks: Hooks, about: Asked) -> list[str]:
+def names(hooks: WebhookIndex, about: RuleAttributes) -> list[str]:
     return [one.hook.name for one in hooks.candidates(about)]
 
 
 def test_hooks_follow_their_configurations() -> None:
     objects, catalog = MemoryObjects(), Catalog()
-    hooks = Hooks(objects, "validatingwebhookconfigurations", catalog)
+    hooks = WebhookIndex(objects, "validatingwebhookconfigurations", catalog)
     assert hooks.candidates(asked()) == ()
     put(objects, "b", {"rules": [rule()]})
     put(objects, "a", {"rules": [rule(resources=["nodes"])]}, {"rules": [rule()]}, {"rules": [rule()]})
@@ -77,7 +77,7 @@ def test_hooks_follow_their_configurations() -> None:
 
 def test_other_versions_of_a_resource_match_too() -> None:
     objects, catalog = MemoryObjects(), Catalog()
-    hooks = Hooks(objects, "validatingwebhookconfigurations", catalog)
+    hooks = WebhookIndex(objects, "validatingwebhookconfigurations", catalog)
     events = [rule(apiGroups=[""], resources=["events"])]
     put(objects, "a", {"rules": events}, {"rules": events, "matchPolicy": "Exact"})
     found = hooks.candidates(asked("events", "events.k8s.io"))
@@ -92,7 +92,7 @@ def test_whose_credentials_a_webhook_gets(tmp_path: Path) -> None:
         "current-context": "here",
     }
     (tmp_path / "file").write_text(json.dumps(whole))
-    callers = Callers(str(tmp_path / "file"), ManualClock())
+    callers = WebhookCredentials(str(tmp_path / "file"), ManualClock())
     wanted = {
         ("a.example.org", 443): "a.example.org",
         ("a.example.org", 444): "a.example.org:444",
@@ -105,22 +105,22 @@ def test_whose_credentials_a_webhook_gets(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("{}")
     for file, complaint in ((tmp_path / "file", "no kubeconfig with users"), ("users", "must be an absolute path")):
         with pytest.raises(ValueError, match=complaint):
-            Callers(str(file), ManualClock())
+            WebhookCredentials(str(file), ManualClock())
     for user, complaint in (
         ({"exec": {"command": "x"}}, "do not run programs for credentials"),
         ({"tokenFile": "no"}, "No such file"),
     ):
         (tmp_path / "file").write_text(json.dumps({"users": [{"name": "*", "user": user}]}))
         with pytest.raises(ValueError, match=complaint):  # nobody is called without the credentials that are wanted
-            Callers(str(tmp_path / "file"), ManualClock())
+            WebhookCredentials(str(tmp_path / "file"), ManualClock())
 
 
-def question(version: str = "v1") -> review.Review:
+def question(version: str = "v1") -> admission_review.Review:
     hook = Webhook("c", 0, {"name": "w", "clientConfig": {}, "admissionReviewVersions": ["v9", version]})
     pods = info("pods")
     user = User("u", ("g",), extra={"k": ("v",)})
     request = AdmissionRequest(Operation.DELETE, pods, "", "ns", "p", None, {"a": 1}, user)
-    return review.review_of(request, Invocation(hook, pods), None, {"a": 1})
+    return admission_review.review_of(request, Invocation(hook, pods), None, {"a": 1})
 
 
 def test_what_is_asked_of_a_deletion() -> None:
@@ -128,7 +128,7 @@ def test_what_is_asked_of_a_deletion() -> None:
     assert (body["object"], body["oldObject"], body["operation"]) == (None, {"a": 1}, "DELETE")
     assert body["userInfo"] == {"username": "u", "groups": ["g"], "extra": {"k": ["v"]}}
     assert body["options"] == {"kind": "DeleteOptions", "apiVersion": "meta.k8s.io/v1"}
-    with pytest.raises(review.BadReview, match="does not accept known AdmissionReview versions"):
+    with pytest.raises(admission_review.InvalidReviewError, match="does not accept known AdmissionReview versions"):
         question("v7")
 
 
@@ -152,8 +152,8 @@ def test_answers_that_are_none(response: Obj | None, mutating: bool, complaint: 
     body: Obj = {"kind": "AdmissionReview", "apiVersion": "admission.k8s.io/v1"}
     if response is not None:
         body["response"] = {"uid": asked.uid, "allowed": True, **response}
-    with pytest.raises(review.BadReview) as caught:
-        review.read(asked, body, mutating)
+    with pytest.raises(admission_review.InvalidReviewError) as caught:
+        admission_review.read(asked, body, mutating)
     assert str(caught.value).startswith(complaint)
 
 
@@ -166,16 +166,16 @@ def test_a_patch_may_have_every_form_of_bytes(sent: Any) -> None:
     asked = question()
     response = {"uid": asked.uid, "allowed": True, "patchType": "JSONPatch", "patch": sent}
     body = {"kind": "AdmissionReview", "apiVersion": "admission.k8s.io/v1", "response": response}
-    assert review.read(asked, body, True).patch == LONG_PATCH
+    assert admission_review.read(asked, body, True).patch == LONG_PATCH
 
 
 def test_the_older_version_is_read_leniently() -> None:
     asked = question("v1beta1")
-    answer = review.read(asked, {"response": {"allowed": True, "patch": PATCH}}, True)
+    answer = admission_review.read(asked, {"response": {"allowed": True, "patch": PATCH}}, True)
     assert (answer.allowed, answer.patch, answer.patch_type) == (True, b"[]", "JSONPatch")
     strict = question()
-    with pytest.raises(review.BadReview, match="expected webhook response of admission"):
-        review.read(strict, {"kind": "X", "response": {"uid": strict.uid}}, True)
+    with pytest.raises(admission_review.InvalidReviewError, match="expected webhook response of admission"):
+        admission_review.read(strict, {"kind": "X", "response": {"uid": strict.uid}}, True)
 
 
 @pytest.mark.parametrize(
@@ -187,5 +187,5 @@ def test_the_older_version_is_read_leniently() -> None:
     ],
 )
 def test_denials(result: Obj | None, code: int, text: str) -> None:
-    error = review.denial("w", result)
+    error = admission_review.denial("w", result)
     assert (error.code, error.message) == (code, f'admission webhook "w" denied the request{text}')

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from apiserver.admission.tolerations import Toleration, Wider, merge, tolerations_of
+from apiserver.admission.tolerations import Toleration, TolerationSet, merge, tolerations_of
 
 
 def covers(wide: Toleration, narrow: Toleration) -> bool:
@@ -52,14 +52,14 @@ def test_the_same_stay_as_when_each_is_compared_with_all_others(seed: int) -> No
         listed = [valid(rng) for _ in range(rng.randrange(12))]
         assert tolerations_of({"tolerations": merge(listed)}) == merged(listed)
         one = valid(rng)
-        assert Wider(listed).covers(one) == any(covers(other, one) for other in listed), (one, listed)
+        assert TolerationSet(listed).covers(one) == any(covers(other, one) for other in listed), (one, listed)
 
 
 def test_allowed_ones_may_say_more_than_pods_may() -> None:
     odd = [Toleration("a", "Exists", "x"), Toleration("b", "Equal", "1", "NoSchedule", 5)]
     for one in (Toleration("a", "Exists"), Toleration("b", "Equal", "1", "NoSchedule")):
         assert any(covers(other, one) for other in odd)
-        assert Wider(odd).covers(one)
+        assert TolerationSet(odd).covers(one)
 
 
 def test_tens_of_thousands_take_a_moment() -> None:

@@ -15,8 +15,8 @@ from component_base import processes
 from component_base.linux import memory_file
 from component_base.listening.listener import listen
 from component_base.tasks import FIRST_DELAY, spawn
-from serving.host import HttpServer, small_app
-from serving.protocol import ServiceState
+from serving.http_server import HttpServer, small_app
+from serving.protocol import HttpServerState
 from tests.manual_clock import ManualClock
 from tests.waiting import until
 
@@ -30,16 +30,16 @@ class Host:
         self.clock, self.used = ManualClock(), {OWN: 60.0}
         self.started, self.settled = list[int](), [0]
 
-        async def run(others: workers.Others, index: int) -> None:
+        async def run(others: workers.WorkerPool, index: int) -> None:
             self.started.append(index)
             others._used[-index] = self.used[-index] = 0.0
             await self.clock.sleep(1e9)
 
-        monkeypatch.setattr(workers.Others, "_run", run)
+        monkeypatch.setattr(workers.WorkerPool, "_run", run)
         monkeypatch.setattr(processes, "cpu_seconds", self.used.__getitem__)
         monkeypatch.setattr(workers, "listening", lambda _: self.settled)
         monkeypatch.setattr(os, "sched_getaffinity", lambda _: range(cores))
-        self.keeping = spawn(workers.Others(workers.Worker(), cores, self.clock).keep(), "keep")
+        self.keeping = spawn(workers.WorkerPool(workers.Worker(), cores, self.clock).keep(), "keep")
 
     async def look(self, *busy: int, part: float = 1.0, times: int = 1) -> list[int]:
         """The started workers, after these processes have computed for this part of the time."""
@@ -92,7 +92,7 @@ async def test_only_a_worker_with_more_than_its_part_sends_clients_away(
     peaks: tuple[int, ...], others: tuple[int | None, ...], sent_away: int
 ) -> None:
     clock, file = ManualClock(), memory_file()
-    state = ServiceState(clock)
+    state = HttpServerState(clock)
     for index, load in enumerate(others, 1):
         workers.Worker(index, loads=file).share(load)
     balancing = spawn(workers.balance(workers.Worker(loads=file), state), "balance")
@@ -100,8 +100,8 @@ async def test_only_a_worker_with_more_than_its_part_sends_clients_away(
         clock.advance(workers.LOOK_SECONDS)
         for _ in range(5):
             await asyncio.sleep(0)
-    assert not any(map(state.sends_away, ["one"] * 10_000)), "a single connection cannot be shared out"
-    assert sum(map(state.sends_away, ["one", "another"] * 5000)) == sent_away
+    assert not any(map(state.should_go_away, ["one"] * 10_000)), "a single connection cannot be shared out"
+    assert sum(map(state.should_go_away, ["one", "another"] * 5000)) == sent_away
     assert state.accept_delay is not None
     assert state.accept_delay() == (workers.BUSIER_SECONDS if sent_away else 0), "or they come back"
     balancing.cancel()
@@ -153,14 +153,14 @@ async def test_a_long_queue_does_not_pay_the_delay_for_each_connection() -> None
 async def test_a_worker_that_cannot_be_started_is_tried_again(monkeypatch: pytest.MonkeyPatch) -> None:
     clock, tries = ManualClock(), list[int]()
 
-    def start(self: workers.Others, worker: workers.Worker) -> subprocess.Popen[bytes]:
+    def start(self: workers.WorkerPool, worker: workers.Worker) -> subprocess.Popen[bytes]:
         tries.append(worker.index)
         if len(tries) == 1:
             raise OSError(errno.ENOMEM, "no memory")
         return subprocess.Popen(["sleep", "60"])
 
-    monkeypatch.setattr(workers.Others, "_start", start)
-    keeping = spawn(workers.Others(workers.Worker(count=2), 2, clock).keep(), "keep")
+    monkeypatch.setattr(workers.WorkerPool, "_start", start)
+    keeping = spawn(workers.WorkerPool(workers.Worker(count=2), 2, clock).keep(), "keep")
     await until(lambda: tries)
     clock.advance(FIRST_DELAY)
     await until(lambda: len(tries) == 2)

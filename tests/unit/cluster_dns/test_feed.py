@@ -5,11 +5,11 @@ from typing import Any
 
 import pytest
 
-from cluster_dns.audience import Audience
-from cluster_dns.feed import feed
+from cluster_dns.client_acl import ClientACL
+from cluster_dns.event_handlers import add_event_handlers
 from cluster_dns.views import EndpointSlice, Node, Service
 from cluster_dns.zone import Zone, ZoneOutcome
-from kubeclient.informer import Informers
+from kubeclient.informer import InformerFactory
 from kubeclient.rest import WatchEvent
 from kubeclient.views import Namespace
 from tests.manual_clock import ManualClock
@@ -24,9 +24,9 @@ VIEWS: dict[str, type[Any]] = {NAMESPACES: Namespace, SERVICES: Service, SLICES:
 class World:
     def __init__(self) -> None:
         self.zone = Zone("cluster.local")
-        self.informers = Informers(MemoryApi().client(), ManualClock())
-        self.audience = Audience()
-        feed(self.informers, self.zone, self.audience)
+        self.informers = InformerFactory(MemoryApi().client(), ManualClock())
+        self.audience = ClientACL()
+        add_event_handlers(self.informers, self.zone, self.audience)
 
     def put(self, path: str, body: dict[str, Any], event: str = "MODIFIED") -> None:
         self.informers.of(path, VIEWS[path]).apply(WatchEvent(event, json.dumps(body).encode()))

@@ -10,7 +10,7 @@ from typing import cast
 import dns.message
 import pytest
 
-from cluster_dns.forward import REST_SECONDS, Forwarder, NoAnswer
+from cluster_dns.forward import BACKOFF_SECONDS, Forwarder, NoResponseError
 from component_base.rng import system_rng
 from tests.manual_clock import ManualClock
 
@@ -72,14 +72,14 @@ async def test_a_silent_resolver_rests_and_is_asked_again_later(
     forwarder = Forwarder(lambda: ["127.0.0.1"], system_rng(), clock, resolver.port)
     resolver.speaks = False
     for _ in range(9):
-        with pytest.raises(NoAnswer):
+        with pytest.raises(NoResponseError):
             await forwarder.ask(QUERY, over_tcp=False)
     assert resolver.asked <= 4  # on a slow machine, time may be up before the question is sent
     resolver.speaks = True
     for _ in range(50):  # on a busy machine, an answer may miss the short time limit
-        clock.advance(REST_SECONDS + 1)
+        clock.advance(BACKOFF_SECONDS + 1)
         await asyncio.sleep(0)
-        with contextlib.suppress(NoAnswer):
+        with contextlib.suppress(NoResponseError):
             assert await forwarder.ask(QUERY, over_tcp=False) == response_to(QUERY)
             return
     raise AssertionError("the resolver was not asked again")
@@ -91,7 +91,7 @@ async def test_a_name_whose_servers_are_silent_keeps_no_other_from_an_answer(
     monkeypatch.setattr("cluster_dns.forward.TIMEOUT_SECONDS", 1)
     forwarder = Forwarder(lambda: ["127.0.0.1"], system_rng(), ManualClock(), resolver.port)
     questions = [forwarder.ask(query_for("dead.example", kind), over_tcp=False) for kind in ("A", "AAAA")]
-    assert [type(one) for one in await asyncio.gather(*questions, return_exceptions=True)] == [NoAnswer] * 2
+    assert [type(one) for one in await asyncio.gather(*questions, return_exceptions=True)] == [NoResponseError] * 2
     assert await forwarder.ask(QUERY, over_tcp=False) == response_to(QUERY)
 
 
@@ -103,5 +103,5 @@ async def test_only_a_response_to_the_question_is_accepted(resolver: Resolver, m
 
 
 async def test_without_resolvers_there_is_no_answer() -> None:
-    with pytest.raises(NoAnswer, match="no resolver"):
+    with pytest.raises(NoResponseError, match="no resolver"):
         await Forwarder(list, system_rng(), ManualClock()).ask(QUERY, over_tcp=False)

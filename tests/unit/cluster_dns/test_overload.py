@@ -20,7 +20,7 @@ def test_queries_over_the_limits_are_not_parsed() -> None:
     records = dns.message.make_query("example.org", "A")
     records.additional = [dns.rrset.from_text("a.", 1, "IN", "A", "192.0.2.1")] * 10
     for data in (options.to_wire(), records.to_wire(), usual.to_wire() + bytes(2000)):
-        with pytest.raises(wire.Malformed):
+        with pytest.raises(wire.MalformedQueryError):
             wire.parse(data)
 
 

@@ -17,7 +17,7 @@ import dns.rrset
 import pytest
 
 from cluster_dns import views
-from cluster_dns.audience import Audience
+from cluster_dns.client_acl import ClientACL
 from cluster_dns.forward import Forwarder
 from cluster_dns.server import DnsServer, pages
 from cluster_dns.zone import Zone
@@ -28,7 +28,7 @@ from tests.manual_clock import ManualClock
 from tests.waiting import SECONDS
 
 POD, STRANGER = "10.244.0.9", "192.0.2.9"
-AUDIENCE = Audience(["10.244.0.0/16"])
+AUDIENCE = ClientACL(["10.244.0.0/16"])
 
 
 class Transport(asyncio.DatagramTransport):
@@ -43,12 +43,12 @@ class Transport(asyncio.DatagramTransport):
         return False
 
 
-class Nobody(Audience):
+class Nobody(ClientACL):
     def admits(self, source: str) -> bool:
         return False
 
 
-def server_for(audience: Audience, tasks: asyncio.TaskGroup) -> DnsServer:
+def server_for(audience: ClientACL, tasks: asyncio.TaskGroup) -> DnsServer:
     return DnsServer(Zone("cluster.local"), audience, Forwarder(list, system_rng(), ManualClock()), tasks)
 
 
@@ -68,7 +68,7 @@ async def test_strangers_hear_nothing() -> None:
 
 
 @pytest.mark.parametrize(("audience", "is_answered"), [(AUDIENCE, True), (Nobody(), False)])
-async def test_connections_of_strangers_are_closed(audience: Audience, is_answered: bool) -> None:
+async def test_connections_of_strangers_are_closed(audience: ClientACL, is_answered: bool) -> None:
     query = dns.message.make_query("cluster.local", "SOA").to_wire()
     async with asyncio.TaskGroup() as tasks:
         datagrams, listener = await server_for(audience, tasks).start("127.0.0.1", 0)

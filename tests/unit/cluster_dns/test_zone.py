@@ -189,7 +189,7 @@ def test_an_answer_too_long_for_a_datagram_is_truncated(zone: Zone) -> None:
 def test_malformed_questions_are_refused_without_an_accident(data: bytes, zone: Zone) -> None:
     try:
         query = wire.parse(data)
-    except wire.Malformed:
+    except wire.MalformedQueryError:
         return
     assert wire.respond(query, zone, 0) is not None
 

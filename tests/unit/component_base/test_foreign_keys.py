@@ -8,7 +8,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from component_base import jwt
-from component_base.foreign_keys import load_key, signs
+from component_base.private_keys import load_key, signs
 from tests.unit.component_base.rsa_keys import A, B, C, pem
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from component_base.last_figures import LastFigures
+from component_base.measurement_cache import MeasurementCache
 from tests.manual_clock import ManualClock
 
 
@@ -19,7 +19,7 @@ async def test_nobody_waits_for_a_slow_figure_and_the_last_one_stays_with_its_ti
         count[key] += 1
         return count[key]
 
-    figures = LastFigures(measure, clock, 10.0)
+    figures = MeasurementCache(measure, clock, 10.0)
     keys = ["slow", "broken", "quick"]
     for _ in range(2):
         assert await figures.of(keys) == {"quick": (1000.0, 1)}

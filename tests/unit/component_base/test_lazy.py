@@ -28,9 +28,9 @@ def test_it_runs_when_it_is_used() -> None:
 def test_a_package_that_was_imported_by_parts_is_whole_for_others() -> None:
     """`skiff.testing` lives in its users' programs, which may use the same libraries."""
     program = """
-import asyncio, sys, serving.host, component_base.jwt
+import asyncio, sys, serving.http_server, component_base.jwt
 async def serve():
-    serving.host.HttpServer(print, "", 0).protocols()()
+    serving.http_server.HttpServer(print, "", 0).protocols()()
 asyncio.run(serve())
 assert component_base.jwt.parse("no token") is None
 assert not {"uvicorn.main", "jwt.jwks_client"} & set(sys.modules)

@@ -12,23 +12,25 @@ from typing import Any
 import pytest
 import uvloop
 
-from component_base.programs import Ended, run_program
+from component_base.subprocesses import ProcessResult, run_program
 
 
 @pytest.mark.parametrize("run", [asyncio.run, uvloop.run])
-def test_input_output_errors_and_code(run: Callable[[Coroutine[Any, Any, Ended]], Ended]) -> None:
+def test_input_output_errors_and_code(run: Callable[[Coroutine[Any, Any, ProcessResult]], ProcessResult]) -> None:
     command = ["sh", "-c", 'cat; echo "$WHO" >&2; exit 3']
-    assert run(run_program(command, b"a" * 200_000, environment={"WHO": "me"})) == Ended(3, b"a" * 200_000, b"me\n")
+    assert run(run_program(command, b"a" * 200_000, environment={"WHO": "me"})) == ProcessResult(
+        3, b"a" * 200_000, b"me\n"
+    )
     assert run(run_program(["sh", "-c", "kill -9 $$"])).code == -9
 
 
 def test_a_program_may_ignore_its_input() -> None:
-    assert uvloop.run(run_program(["true"], b"a" * 200_000)) == Ended(0, b"", b"")
+    assert uvloop.run(run_program(["true"], b"a" * 200_000)) == ProcessResult(0, b"", b"")
 
 
 async def test_a_background_process_holds_nobody_up() -> None:
     ended = await run_program(["sh", "-c", "sleep 3 & echo done"])
-    assert ended == Ended(0, b"done\n", b"")
+    assert ended == ProcessResult(0, b"done\n", b"")
 
 
 async def test_a_program_that_is_not_there() -> None:

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from component_base import mounting, shared_trees
+from component_base import mounting, safe_paths
 
 
 def deep(folder: Path, levels: int) -> None:
@@ -30,7 +30,7 @@ def test_a_tree_of_any_depth_is_removed(tmp_path: Path) -> None:
     usual = sys.getrecursionlimit()
     sys.setrecursionlimit(len(inspect.stack(0)) + 100)  # thousands of folders would give the same result, but slowly
     try:
-        shared_trees.remove_tree(tmp_path / "volume")
+        safe_paths.remove_tree(tmp_path / "volume")
     finally:
         sys.setrecursionlimit(usual)
     assert not (tmp_path / "volume").exists()
@@ -42,12 +42,12 @@ def test_what_is_mounted_is_neither_removed_nor_counted(tmp_path: Path) -> None:
     """As the files of a server that a container mounts in an emptyDir, for the others of its pod."""
     at = tmp_path / "volume" / "server"
     at.mkdir(parents=True)
-    before = shared_trees.disk_usage(tmp_path / "volume")
+    before = safe_paths.disk_usage(tmp_path / "volume")
     mounting.mount("tmpfs", str(at), "tmpfs")
     try:
         (at / "film").write_bytes(bytes(1 << 20))
-        assert shared_trees.disk_usage(tmp_path / "volume") <= before
-        shared_trees.remove_tree(tmp_path / "volume")
+        assert safe_paths.disk_usage(tmp_path / "volume") <= before
+        safe_paths.remove_tree(tmp_path / "volume")
         assert (at / "film").exists()
     finally:
         mounting.unmount(str(at))
@@ -61,10 +61,10 @@ def test_what_links_point_to_stays(tmp_path: Path) -> None:
     volume.mkdir()
     (volume / "folder").symlink_to(kept)
     (volume / "file").symlink_to(kept / "file")
-    shared_trees.remove_tree(volume)
+    safe_paths.remove_tree(volume)
     assert (volume.exists(), (kept / "file").exists()) == (False, True)
     (tmp_path / "link").symlink_to(kept)
-    shared_trees.remove_tree(tmp_path / "link")
+    safe_paths.remove_tree(tmp_path / "link")
     assert (kept / "file").exists()
 
 
@@ -72,14 +72,14 @@ def test_what_a_folder_takes_of_the_disk(tmp_path: Path) -> None:
     (tmp_path / "elsewhere").write_bytes(b"x" * (1 << 20))
     volume = tmp_path / "volume"
     (volume / "below").mkdir(parents=True)
-    empty, folders = shared_trees.disk_usage(volume)
+    empty, folders = safe_paths.disk_usage(volume)
     (volume / "below" / "file").write_bytes(b"x" * 100_000)
     (volume / "same").hardlink_to(volume / "below" / "file")
     (volume / "link").symlink_to(tmp_path / "elsewhere")
-    full, inodes = shared_trees.disk_usage(volume)
+    full, inodes = safe_paths.disk_usage(volume)
     assert 100_000 <= full - empty < 150_000
     assert inodes - folders == 2, "two names of one file are one inode"
-    assert shared_trees.disk_usage(tmp_path / "missing") == (0, 0)
+    assert safe_paths.disk_usage(tmp_path / "missing") == (0, 0)
 
 
 def test_content_comes_before_its_folder(tmp_path: Path) -> None:
@@ -87,7 +87,7 @@ def test_content_comes_before_its_folder(tmp_path: Path) -> None:
     (tmp_path / "a" / "b" / "c").touch()
     (tmp_path / "a" / "link").symlink_to("/")
     root = os.open(tmp_path, os.O_RDONLY)
-    seen = [(os.readlink(f"/proc/self/fd/{parent}"), name) for parent, name in shared_trees.deepest_first(root)]
+    seen = [(os.readlink(f"/proc/self/fd/{parent}"), name) for parent, name in safe_paths.deepest_first(root)]
     os.close(root)
     a = f"{tmp_path}/a"
     assert seen == [(a, "link"), (f"{a}/b", "c"), (a, "b"), (str(tmp_path), "a")]
@@ -98,10 +98,10 @@ def test_a_folder_that_is_moved_away_does_not_lead_us_elsewhere(tmp_path: Path) 
     (tmp_path / "volume" / "a" / "b" / "file").touch()
     (tmp_path / "elsewhere").mkdir()
     root = os.open(tmp_path / "volume", os.O_RDONLY)
-    steps = shared_trees.deepest_first(root)
+    steps = safe_paths.deepest_first(root)
     assert next(steps)[1] == "file"
     (tmp_path / "volume" / "a" / "b").rename(tmp_path / "elsewhere" / "b")
-    with pytest.raises(shared_trees.MovedAway):
+    with pytest.raises(safe_paths.DirectoryMovedError):
         next(steps)
     os.close(root)
 
@@ -109,20 +109,20 @@ def test_a_folder_that_is_moved_away_does_not_lead_us_elsewhere(tmp_path: Path) 
 def test_a_file_of_ours_is_not_opened_through_links(tmp_path: Path) -> None:
     real = tmp_path / "real"
     real.mkdir()
-    os.close(shared_trees.open_own(tmp_path / "new" / "a" / "b" / "c", 2, os.O_RDONLY | os.O_CREAT, make=0o755))
+    os.close(safe_paths.open_no_symlinks(tmp_path / "new" / "a" / "b" / "c", 2, os.O_RDONLY | os.O_CREAT, make=0o755))
     (tmp_path / "logs").symlink_to(real)  # links of an administrator are allowed
     path = tmp_path / "logs" / "pod" / "app" / "0.log"
     flags = os.O_WRONLY | os.O_CREAT
-    os.close(shared_trees.open_own(path, 3, flags, make=0o750))
+    os.close(safe_paths.open_no_symlinks(path, 3, flags, make=0o750))
     assert stat.S_IMODE((real / "pod").stat().st_mode) == 0o750
     secret = tmp_path / "secret"
     (secret / "app").mkdir(parents=True)
     path.unlink()
     path.symlink_to(secret / "0.log")
     with pytest.raises(OSError, match="symbolic links"):
-        shared_trees.open_own(path, 3, flags)
+        safe_paths.open_no_symlinks(path, 3, flags)
     (real / "pod").rename(real / "moved")
     (real / "pod").symlink_to(secret)
     with pytest.raises(OSError, match="symbolic links"):
-        shared_trees.open_own(path, 3, flags)
+        safe_paths.open_no_symlinks(path, 3, flags)
     assert not (secret / "app" / "0.log").exists()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from weakref import WeakSet
 
-from component_base.short_texts import LONGEST, cached_if_short
+from component_base.string_cache import LONGEST, cached_if_short
 
 
 class Result:

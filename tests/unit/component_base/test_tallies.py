@@ -1,7 +1,7 @@
 """Counters by labels, as Prometheus reads them."""
 
 from component_base import metrics_text
-from component_base.tallies import Counter, Durations, Gauge
+from component_base.metric_types import Counter, DurationHistogram, Gauge
 
 
 def text_of(name: str) -> list[str]:
@@ -29,7 +29,7 @@ def test_a_gauge_rises_and_falls() -> None:
 
 
 def test_durations_are_cumulated() -> None:
-    took = Durations("test_seconds", "About", ("kind",), (1, 5))
+    took = DurationHistogram("test_seconds", "About", ("kind",), (1, 5))
     for seconds in (0.5, 3, 9):
         took.observe(seconds, "a")
     assert text_of("test_seconds") == [

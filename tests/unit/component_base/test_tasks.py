@@ -9,7 +9,7 @@ import threading
 
 import pytest
 
-from component_base.tasks import clock_changed, for_each, keep_up, to_thread_to_the_end
+from component_base.tasks import clock_changed, for_each, restart_on_failure, to_thread_shielded
 from tests.manual_clock import ManualClock
 
 
@@ -23,7 +23,7 @@ async def test_who_is_cancelled_goes_on_after_the_thread_has_ended() -> None:
 
     async def caller() -> None:
         try:
-            await to_thread_to_the_end(work)
+            await to_thread_shielded(work)
         finally:
             ended.append("caller")
 
@@ -39,9 +39,9 @@ async def test_who_is_cancelled_goes_on_after_the_thread_has_ended() -> None:
 
 
 async def test_results_and_errors_come_back() -> None:
-    assert await to_thread_to_the_end(int, "7") == 7
+    assert await to_thread_shielded(int, "7") == 7
     with pytest.raises(ValueError, match="invalid literal"):
-        await to_thread_to_the_end(int, "x")
+        await to_thread_shielded(int, "x")
 
 
 @pytest.mark.odd_objects
@@ -52,7 +52,7 @@ async def test_a_part_of_a_service_that_fails_begins_again() -> None:
         lives.append(clock.monotonic())
         raise KeyError("odd")
 
-    task = asyncio.ensure_future(keep_up(work, "part", clock))
+    task = asyncio.ensure_future(restart_on_failure(work, "part", clock))
     for _ in range(8):
         await asyncio.sleep(0)
         clock.advance(1)

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 
-from component_base.turns import next_turn
+from component_base.time_slicing import next_time_slice
 
 
 async def worker(name: str, slices: int, said: list[str]) -> None:
     for _ in range(slices):
-        await next_turn()
+        await next_time_slice()
         said.append(name)
 
 

@@ -14,7 +14,7 @@ import pytest
 import uvloop
 
 from component_base.pki import CertificateAuthority, Usage
-from component_base.unheard import UNHEARD_SECONDS, is_unheard
+from component_base.tcp_liveness import ACK_TIMEOUT_SECONDS, is_peer_unreachable
 from tests.unit.kube_proxy.places import Place
 
 
@@ -28,9 +28,9 @@ def test_a_process_that_reads_nothing_is_heard_through_its_host() -> None:
     client, server = connected()
     with client, server:
         client.sendall(b"x")
-        time.sleep(1.2 * UNHEARD_SECONDS)
-        assert not is_unheard(client)
-    assert not is_unheard(client), "a closed connection tells nothing"
+        time.sleep(1.2 * ACK_TIMEOUT_SECONDS)
+        assert not is_peer_unreachable(client)
+    assert not is_peer_unreachable(client), "a closed connection tells nothing"
 
 
 def test_a_process_whose_buffers_are_full_is_heard_through_its_host() -> None:
@@ -42,7 +42,7 @@ def test_a_process_whose_buffers_are_full_is_heard_through_its_host() -> None:
                 client.send(bytes(1 << 16))
         end = time.monotonic() + 2
         while time.monotonic() < end:
-            assert not is_unheard(client)
+            assert not is_peer_unreachable(client)
             time.sleep(0.05)
 
 
@@ -64,7 +64,7 @@ def test_an_aborted_connection_of_uvloop_tells_nothing(tmp_path: Path, has_tls: 
         transport, _ = await loop.create_connection(asyncio.Protocol, *address, ssl=trusting)
         transport.abort()
         for _ in range(5):
-            assert not is_unheard(transport.get_extra_info("socket"))
+            assert not is_peer_unreachable(transport.get_extra_info("socket"))
             await asyncio.sleep(0)
         listener.close()
 
@@ -87,11 +87,11 @@ def test_a_host_without_network_acknowledges_nothing(loss: tuple[str, ...]) -> N
         place.run("ip", "link", "set", "lo", "up")
         client, server = place.do(connected)
         place.run(*loss)
-        time.sleep(1.2 * UNHEARD_SECONDS)
-        assert not is_unheard(client), "nobody has asked anything"
+        time.sleep(1.2 * ACK_TIMEOUT_SECONDS)
+        assert not is_peer_unreachable(client), "nobody has asked anything"
         client.sendall(b"x")
         end = time.monotonic() + 30
-        while not is_unheard(client):
+        while not is_peer_unreachable(client):
             assert time.monotonic() < end
             time.sleep(0.05)
         client.close()

@@ -9,7 +9,7 @@ import time
 
 import pytest
 
-from component_base import metrics, vitals
+from component_base import event_loop_metrics, metrics
 from component_base.clock import SystemClock
 from tests.manual_clock import ManualClock
 
@@ -31,9 +31,9 @@ class NotingClock(ManualClock):
 
 async def test_a_late_timer_is_lag_and_a_process_at_rest_is_woken_rarely() -> None:
     clock, worked = NotingClock(), 0.0
-    watching = asyncio.ensure_future(vitals.watch_loop(clock, lambda: worked))
+    watching = asyncio.ensure_future(event_loop_metrics.watch_loop(clock, lambda: worked))
     await asyncio.sleep(0)
-    clock.advance(vitals.LOOK_SECONDS + 2.0)  # the task wakes after the whole time has passed
+    clock.advance(event_loop_metrics.SAMPLE_SECONDS + 2.0)  # the task wakes after the whole time has passed
     await asyncio.sleep(0)
     assert sample("skiff_event_loop_lag_seconds_count") == 1
     assert sample("skiff_event_loop_lag_seconds_sum") == 2.0
@@ -47,7 +47,7 @@ async def test_a_late_timer_is_lag_and_a_process_at_rest_is_woken_rarely() -> No
 
 def test_collections_are_pauses_until_nobody_looks() -> None:
     clock = ManualClock()
-    end = vitals.watch_collector(clock)
+    end = event_loop_metrics.watch_collector(clock)
     gc.collect()
     counted = sample("skiff_gc_pause_seconds_count")
     assert counted >= 1
@@ -60,7 +60,7 @@ def test_collections_are_pauses_until_nobody_looks() -> None:
 def test_slow_collections_come_more_rarely_until_one_is_quick(seconds: float, threshold: int) -> None:
     clock, before = ManualClock(), gc.get_threshold()
     gc.set_threshold(50_000)
-    end = vitals.watch_collector(clock)
+    end = event_loop_metrics.watch_collector(clock)
     try:
         for took, wanted in ((seconds, threshold), (0.0, 50_000)):
             gc.callbacks[-1]("start", {"generation": 0})
@@ -73,16 +73,16 @@ def test_slow_collections_come_more_rarely_until_one_is_quick(seconds: float, th
 
 
 async def test_long_steps_are_counted_by_their_function(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(vitals, "LONG_SECONDS", 0.02)
-    monkeypatch.setattr(vitals, "LOOK_CPU_SECONDS", 0.01)
-    end = vitals.watch_steps(SystemClock())
+    monkeypatch.setattr(event_loop_metrics, "LONG_SECONDS", 0.02)
+    monkeypatch.setattr(event_loop_metrics, "SAMPLE_CPU_SECONDS", 0.01)
+    end = event_loop_metrics.watch_steps(SystemClock())
     own = (f"{__name__}.{test_long_steps_are_counted_by_their_function.__qualname__}",)
     for _ in range(10):  # the last look can come after a step
         until = time.process_time() + 0.2
         while time.process_time() < until:
             pass
         await asyncio.sleep(0.01)
-        if own in vitals.LONG_STEPS.distributions:
+        if own in event_loop_metrics.LONG_STEPS.distributions:
             break
     end()
     assert sample(f'skiff_event_loop_long_step_seconds_count{{function="{own[0]}"}}') == 1
@@ -98,9 +98,9 @@ async def test_a_signal_that_interrupts_another_makes_no_step_long() -> None:
                 signal.raise_signal(signal.SIGPROF)
             return 1000.0
 
-    before = sum(sum(one.counts) for one in vitals.LONG_STEPS.distributions.values())
-    end = vitals.watch_steps(Interrupted())
+    before = sum(sum(one.counts) for one in event_loop_metrics.LONG_STEPS.distributions.values())
+    end = event_loop_metrics.watch_steps(Interrupted())
     signal.raise_signal(signal.SIGPROF)
     await asyncio.sleep(0.01)
     end()
-    assert sum(sum(one.counts) for one in vitals.LONG_STEPS.distributions.values()) == before
+    assert sum(sum(one.counts) for one in event_loop_metrics.LONG_STEPS.distributions.values()) == before

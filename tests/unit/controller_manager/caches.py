@@ -8,27 +8,27 @@ from controller_manager.certificates import root_ca, signing
 from controller_manager.cronjob.schedule import CronJob
 from controller_manager.daemonset.placement import DaemonSet
 from controller_manager.disruption.health import Budget
-from controller_manager.gateway.controller import FIRST, MORE
+from controller_manager.gateway.controller import ALWAYS_WATCHED, MORE
 from controller_manager.gateway.kinds import ROOT
 from controller_manager.ingress.routing import CLASSES as INGRESS_CLASSES
 from controller_manager.ingress.routing import INGRESSES, Ingress, IngressClass
 from controller_manager.job.views import Job
 from controller_manager.service_cidrs import SERVICE_CIDRS, ServiceCIDR
 from controller_manager.statefulset.identity import StatefulSet
-from kubeclient.agreements import devices
-from kubeclient.agreements.volumes import (
+from kubeclient.contracts import devices
+from kubeclient.contracts.volumes import (
     ATTACHMENTS,
     ATTRIBUTES_CLASSES,
     CLASSES,
     CSI_DRIVERS,
-    Attachment,
     AttributesClass,
-    Claim,
     CsiDriver,
+    PersistentVolume,
+    PersistentVolumeClaim,
     StorageClass,
-    Volume,
+    VolumeAttachment,
 )
-from kubeclient.informer import Informers
+from kubeclient.informer import InformerFactory
 from kubeclient.plan import Action, Create, Delete, Event, Patch, Plan, Replace
 from kubeclient.rest import WatchEvent
 from kubeclient.views import TrustBundle
@@ -55,14 +55,14 @@ VIEWS: dict[str, type[Any]] = {
     "/apis/batch/v1/jobs": Job,
     "/apis/batch/v1/cronjobs": CronJob,
     "/apis/apps/v1/statefulsets": StatefulSet,
-    "/api/v1/persistentvolumeclaims": Claim,
+    "/api/v1/persistentvolumeclaims": PersistentVolumeClaim,
     "/apis/policy/v1/poddisruptionbudgets": Budget,
     "/api/v1/resourcequotas": views.ResourceQuota,
     "/api/v1/replicationcontrollers": views.ReplicationController,
-    "/api/v1/persistentvolumes": Volume,
+    "/api/v1/persistentvolumes": PersistentVolume,
     CLASSES: StorageClass,
     ATTRIBUTES_CLASSES: AttributesClass,
-    ATTACHMENTS: Attachment,
+    ATTACHMENTS: VolumeAttachment,
     CSI_DRIVERS: CsiDriver,
     history.COLLECTION: history.ControllerRevision,
     "/apis/discovery.k8s.io/v1/endpointslices": views.EndpointSlice,
@@ -72,7 +72,7 @@ VIEWS: dict[str, type[Any]] = {
     INGRESSES: Ingress,
     SERVICE_CIDRS: ServiceCIDR,
     INGRESS_CLASSES: IngressClass,
-    **{f"{ROOT}/{plural}": view for plural, view in (FIRST | MORE).items()},
+    **{f"{ROOT}/{plural}": view for plural, view in (ALWAYS_WATCHED | MORE).items()},
 }
 
 
@@ -80,7 +80,7 @@ class Caches:
     def __init__(self) -> None:
         self.clock = ManualClock(NOW)
         self.api = MemoryApi()
-        self.informers = Informers(self.api.client(), self.clock)
+        self.informers = InformerFactory(self.api.client(), self.clock)
         self._revision = 100
 
     def put(self, collection: str, body: dict[str, Any]) -> dict[str, Any]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from apimachinery import Obj
-from controller_manager.admission_policies.checking import named_resources, warnings
+from controller_manager.admission_policies.type_checking import named_resources, warnings
 from kinds.admissionregistration.expressions.openapi import SchemaTypes
 
 REF = "#/components/schemas/"

@@ -7,15 +7,15 @@ from typing import Any
 import pytest
 
 from apimachinery import timestamps
-from controller_manager.volumes.attach import (
-    ANSWER_SECONDS,
+from controller_manager.volumes.attach_detach import (
+    ATTACH_TIMEOUT_SECONDS,
+    FORCE_DETACH_SECONDS,
     MANAGED,
     NODES,
     OUT_OF_SERVICE,
-    PATIENCE,
     AttachDetachController,
 )
-from kubeclient.agreements.volumes import ATTACHMENTS, CLAIMS, CSI_DRIVERS, VOLUMES
+from kubeclient.contracts.volumes import ATTACHMENTS, CLAIMS, CSI_DRIVERS, VOLUMES
 from kubeclient.plan import Plan
 from tests.unit.controller_manager.caches import NOW, THEN, creates, pod
 from tests.unit.controller_manager.world import PODS, World, merge
@@ -38,7 +38,7 @@ class Attaching(World):
         self.put(CLAIMS, {"metadata": {"name": "data", "namespace": "x"}, "spec": {"volumeName": "pv"}})
 
     def node(self, name: str, taints: tuple[str, ...] = (), ready: str = "True", **status: Any) -> None:
-        since = timestamps.format(NOW - PATIENCE)
+        since = timestamps.format(NOW - FORCE_DETACH_SECONDS)
         conditions = [{"type": "Ready", "status": ready, "lastTransitionTime": since}]
         listed = [{"key": key, "effect": "NoExecute"} for key in taints]
         self.put(
@@ -179,8 +179,8 @@ def test_a_driver_that_does_not_answer_is_named() -> None:
     (name,) = world.all(ATTACHMENTS)
     made = world.objects[ATTACHMENTS, name]
     world.put(ATTACHMENTS, {**made, "metadata": {**made["metadata"], "creationTimestamp": timestamps.format(NOW)}})
-    assert world.step("a").requeue_after == ANSWER_SECONDS
-    world.now = NOW + ANSWER_SECONDS
+    assert world.step("a").requeue_after == ATTACH_TIMEOUT_SECONDS
+    world.now = NOW + ATTACH_TIMEOUT_SECONDS
     world.step("a")
     why = "timed out waiting for external-attacher of disk.example.com CSI driver to attach volume v1"
     assert world.events == [("FailedAttachVolume", f'AttachVolume.Attach failed for volume "pv" : {why}')]
@@ -226,9 +226,9 @@ def test_a_driver_that_no_longer_attaches_loses_its_attachments() -> None:
 @pytest.mark.parametrize(
     ("ready", "taints", "after", "left"),
     [
-        ("True", (), PATIENCE, {"a": "True"}),
-        ("Unknown", (), PATIENCE - 1, {"a": "True"}),
-        ("Unknown", (), PATIENCE, {}),
+        ("True", (), FORCE_DETACH_SECONDS, {"a": "True"}),
+        ("Unknown", (), FORCE_DETACH_SECONDS - 1, {"a": "True"}),
+        ("Unknown", (), FORCE_DETACH_SECONDS, {}),
         ("True", (OUT_OF_SERVICE,), 0.0, {}),
     ],
 )
@@ -283,7 +283,7 @@ def test_an_evicted_pod_on_a_lost_node_keeps_its_volume_only_if_a_container_runs
     world.pod("two", "b", "Pending")
     world.turn()
     assert list(world.attachments) == ["a"]
-    world.now = NOW + PATIENCE
+    world.now = NOW + FORCE_DETACH_SECONDS
     world.asked.append("a")
     world.turn()
     assert list(world.attachments) == nodes
@@ -310,7 +310,8 @@ def test_two_nodes_do_not_get_one_disk_by_two_volumes() -> None:
 
 
 @pytest.mark.parametrize(
-    ("used", "after", "left"), [([UNIQUE], PATIENCE - 1, {"a": "True"}), ([UNIQUE], PATIENCE, {}), ([], 0.0, {})]
+    ("used", "after", "left"),
+    [([UNIQUE], FORCE_DETACH_SECONDS - 1, {"a": "True"}), ([UNIQUE], FORCE_DETACH_SECONDS, {}), ([], 0.0, {})],
 )
 def test_a_deleted_node_gets_time_to_unmount(used: list[str], after: float, left: dict[str, str]) -> None:
     """Its machine may still run, and write."""

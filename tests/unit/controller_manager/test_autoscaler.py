@@ -19,15 +19,15 @@ from controller_manager.horizontalpodautoscaler.controller import (
     AutoscalerSettings,
     HorizontalPodAutoscalerController,
 )
-from controller_manager.horizontalpodautoscaler.pace import History, Range, next_step
-from controller_manager.horizontalpodautoscaler.replicas import Unknown
-from controller_manager.horizontalpodautoscaler.sources import Sources
+from controller_manager.horizontalpodautoscaler.metrics_client import MetricsClient
+from controller_manager.horizontalpodautoscaler.replica_calculator import MetricUnavailableError
+from controller_manager.horizontalpodautoscaler.scaling_behavior import ReplicaBounds, ScalingHistory, next_step
 from controller_manager.horizontalpodautoscaler.views import Autoscaler, Behavior, Rules, ScalingPolicy
 from kinds.autoscaling.horizontal_pod_autoscaler.kind import horizontal_pod_autoscaler
-from kubeclient.discovery import Kinds, Resource
+from kubeclient.discovery import DiscoveryCache, Resource
 from kubeclient.events import EventRecorder
-from kubeclient.executor import Executor
-from kubeclient.informer import Informers
+from kubeclient.executor import PlanExecutor
+from kubeclient.informer import InformerFactory
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient, WatchEvent
 from kubeclient.runner import ControllerRunner
@@ -48,7 +48,7 @@ class Cluster:
         self.conflicts = 0
         self.events: dict[str, list[str]] = {name: [] for name in CASES}
         client = RestClient(KubeConfig("http://memory"), transport=httpx.MockTransport(self._handle))
-        self._informers = Informers(client, ManualClock(NOW))
+        self._informers = InformerFactory(client, ManualClock(NOW))
         self.controller = HorizontalPodAutoscalerController(
             self._informers, client, cast(EventRecorder, self), AutoscalerSettings()
         )
@@ -209,7 +209,7 @@ async def test_a_target_is_found_again_when_its_kind_has_another_version(monkeyp
 async def test_after_many_failures_it_still_looks_once_a_period(monkeypatch: pytest.MonkeyPatch) -> None:
     """As while a webhook that is down refuses its status."""
     cluster, clock = Cluster(), ManualClock(NOW)
-    runner = ControllerRunner(cluster.controller, cast(Executor, None), clock)
+    runner = ControllerRunner(cluster.controller, cast(PlanExecutor, None), clock)
     waits: list[float] = []
     monkeypatch.setattr(runner.queue, "add_after", lambda key, seconds: waits.append(seconds))
     for _ in range(30):
@@ -224,7 +224,7 @@ async def test_to_zero_and_back(monkeypatch: pytest.MonkeyPatch) -> None:
     async def external(*about: object) -> int:
         return length * 1000
 
-    monkeypatch.setattr(Sources, "external", external)
+    monkeypatch.setattr(MetricsClient, "external", external)
     metric, at_once = named("External", "queue", averageValue="5"), {"scaleDown": {"stabilizationWindowSeconds": 0}}
     made = dict(objects("zero", Case([], [metric], replicas=2, least=0, behavior=at_once), NOW))
     for path, obj in made.items():
@@ -260,9 +260,9 @@ async def test_an_autoscaler_that_is_made_again_does_not_follow_what_the_deleted
 
 def sizes(wanted: list[int], behavior: Behavior | None, every: float = 15.0, current: int = 1) -> list[int]:
     """The size after each sync, when the metrics ask for these sizes one after the other."""
-    history, now, found = History([(NOW, current)]), NOW, []
+    history, now, found = ScalingHistory([(NOW, current)]), NOW, []
     for one in wanted:
-        step = next_step(current, one, Range(1, 100), behavior, 300.0, history, now)
+        step = next_step(current, one, ReplicaBounds(1, 100), behavior, 300.0, history, now)
         if step.replicas != current and behavior is not None:
             history.scaled(current, step.replicas, now)
         current = step.replicas
@@ -292,5 +292,7 @@ def test_windows_take_the_size_that_moves_least() -> None:
 def test_without_a_metrics_server_the_reason_is_the_one_that_people_search_for() -> None:
     answer = httpx.Response(404, text="404 page not found\n")
     client = RestClient(KubeConfig("http://memory"), transport=httpx.MockTransport(lambda request: answer))
-    with pytest.raises(Unknown, match=r"the server could not find the requested resource \(get pods.metrics.k8s.io\)$"):
-        asyncio.run(Sources(client, Kinds(client)).resource("default", "app=web", "cpu", ""))
+    with pytest.raises(
+        MetricUnavailableError, match=r"the server could not find the requested resource \(get pods.metrics.k8s.io\)$"
+    ):
+        asyncio.run(MetricsClient(client, DiscoveryCache(client)).resource("default", "app=web", "cpu", ""))

@@ -7,7 +7,7 @@ from functools import partial
 import pytest
 
 from controller_manager import options
-from controller_manager.catalog import Manager, control
+from controller_manager.catalog import ControllerManager, control
 from controller_manager.gateway.kinds import ROOT
 from controller_manager.service_cidrs import ADDRESSES, SERVICE_CIDRS
 from kubeclient.informer import Informer
@@ -36,7 +36,7 @@ async def test_no_watch_is_left_behind(monkeypatch: pytest.MonkeyPatch) -> None:
     leaving = {"name": "a", "deletionTimestamp": THEN, "finalizers": ["example.com/wait"]}
     api.put(f"{SERVICE_CIDRS}/a", {"metadata": leaving, "spec": {"cidrs": ["10.1.0.0/24"]}})
     chosen = options.flags().parse(["--controllers=service-cidr-controller,gateway-controller"])
-    controlling = asyncio.ensure_future(control(partial(Manager, chosen, client, clock), clock))
+    controlling = asyncio.ensure_future(control(partial(ControllerManager, chosen, client, clock), clock))
     for _ in range(3):
         for _ in range(30):
             for _ in range(50):
@@ -51,11 +51,11 @@ async def test_no_watch_is_left_behind(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 async def test_events_outlast_it_that_wait_for_the_network() -> None:
-    api, clock, made = MemoryApi(), ManualClock(NOW), list[Manager]()
+    api, clock, made = MemoryApi(), ManualClock(NOW), list[ControllerManager]()
     chosen = options.flags().parse(["--controllers=token-cleaner-controller"])
 
-    def make() -> Manager:
-        made.append(Manager(chosen, api.client(), clock))
+    def make() -> ControllerManager:
+        made.append(ControllerManager(chosen, api.client(), clock))
         return made[-1]
 
     async def pass_seconds(seconds: int) -> None:

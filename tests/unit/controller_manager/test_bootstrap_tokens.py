@@ -99,6 +99,6 @@ async def test_signatures_of_tokens_that_are_gone_are_removed_and_good_ones_left
 
 def test_both_run_only_when_they_are_named() -> None:
     both = {"bootstrap-signer-controller", "token-cleaner-controller"}
-    assert not both & set(catalog.chosen(("*",)))
-    assert both <= set(catalog.chosen(("*", *both)))
-    assert len(catalog.chosen(("*", *both))) == len(catalog.ENTRIES)
+    assert not both & set(catalog.enabled_controllers(("*",)))
+    assert both <= set(catalog.enabled_controllers(("*", *both)))
+    assert len(catalog.enabled_controllers(("*", *both))) == len(catalog.ENTRIES)

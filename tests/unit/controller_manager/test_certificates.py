@@ -19,12 +19,12 @@ from apimachinery.errors import StatusError
 from component_base.pki import CertificateAuthority, subject_name
 from controller_manager import catalog, options
 from controller_manager.certificates import approval
-from controller_manager.certificates.approval import ApprovalController, ServingNames, questions
-from controller_manager.certificates.signing import RequestCleaner, SigningController, refusal
+from controller_manager.certificates.approval import ApprovalController, ServingSanValidator, approval_subresources
+from controller_manager.certificates.signing import CsrCleaner, SigningController, rejection_reason
 from controller_manager.certificates.subjects import subject_of
 from controller_manager.views import CertificateSigningRequest, ConfigMap
 from kubeclient.events import EventRecorder
-from kubeclient.informer import Informers
+from kubeclient.informer import InformerFactory
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient, WatchEvent
 from tests.manual_clock import ManualClock
@@ -64,7 +64,7 @@ NODE = request("system:node:n1", ["system:nodes"])
 
 
 def asked(found: Any) -> list[str]:
-    return [subresource for subresource, _ in questions(found)]
+    return [subresource for subresource, _ in approval_subresources(found)]
 
 
 def test_a_node_may_ask_for_its_first_certificate_and_renew_it() -> None:
@@ -169,7 +169,7 @@ def test_a_node_renews_the_certificate_of_its_own_agents_alone() -> None:
 def test_a_node_serves_as_itself_alone(name: str, dns: list[str], ips: list[str], sentence: str) -> None:
     """`w` reports addresses of other nodes as its own."""
     caches = Caches()
-    names = ServingNames(caches.informers)
+    names = ServingSanValidator(caches.informers)
     caches.put("/api/v1/nodes", {"metadata": {"name": "cp"}, "status": {"addresses": [{"address": "10.0.0.1"}]}})
     meta = {"name": "kubernetes", "namespace": "default"}
     caches.put("/api/v1/services", {"metadata": meta, "spec": {"clusterIP": "10.96.0.1"}})
@@ -231,7 +231,7 @@ def test_a_request_must_be_signed_by_its_own_key() -> None:
 def test_each_signer_keeps_to_its_limits(found: Any, may: bool) -> None:
     subject = subject_of(found.spec.request)
     assert subject is not None
-    assert (refusal(found, subject) == "") is may
+    assert (rejection_reason(found, subject) == "") is may
 
 
 def test_each_signer_may_have_an_authority_of_its_own(tmp_path: Path) -> None:
@@ -246,9 +246,9 @@ def test_each_signer_may_have_an_authority_of_its_own(tmp_path: Path) -> None:
         prefixes = {flag.replace("_", "-"): tmp_path / name for flag, name in names.items()}
         flags = [f"--{flag}-{kind}-file={path}.{end}" for flag, path in prefixes.items() for kind, end in kinds]
         values = options.flags().parse(flags)
-        informers = Informers(MemoryApi().client(), ManualClock())
+        informers = InformerFactory(MemoryApi().client(), ManualClock())
         client, clock = MemoryApi().client(), ManualClock()
-        parts = catalog.Parts(values, client, informers, clock, EventRecorder(client, "", "", clock))
+        parts = catalog.ControllerContext(values, client, informers, clock, EventRecorder(client, "", "", clock))
         made = catalog.ENTRIES["certificatesigningrequest-signing-controller"].build(parts)
         assert isinstance(made, SigningController)
         return made
@@ -263,8 +263,8 @@ def test_each_signer_may_have_an_authority_of_its_own(tmp_path: Path) -> None:
 
 
 def test_old_requests_are_removed() -> None:
-    informers = Informers(MemoryApi().client(), ManualClock())
-    controller = RequestCleaner(informers)
+    informers = InformerFactory(MemoryApi().client(), ManualClock())
+    controller = CsrCleaner(informers)
     created = {"name": "c", "creationTimestamp": "2027-01-15T07:00:00Z"}
     body = {"metadata": created, "spec": {"request": "", "signerName": "x"}}
     informers.of(approval.COLLECTION, CertificateSigningRequest).apply(WatchEvent("ADDED", msgspec.json.encode(body)))
@@ -274,8 +274,8 @@ def test_old_requests_are_removed() -> None:
 
 
 def test_an_approved_request_waits_for_whoever_signs_it_and_then_for_whoever_fetches_it() -> None:
-    informers, now = Informers(MemoryApi().client(), ManualClock()), 1_800_000_000.0  # an hour after the approval
-    controller = RequestCleaner(informers)
+    informers, now = InformerFactory(MemoryApi().client(), ManualClock()), 1_800_000_000.0  # an hour after the approval
+    controller = CsrCleaner(informers)
     approved = {"type": "Approved", "status": "True", "lastUpdateTime": "2027-01-15T07:00:00Z"}
 
     def show(**status: str) -> None:
@@ -377,10 +377,10 @@ async def test_a_serving_request_is_left_to_people_if_its_node_is_missing_but_no
     found = csr(body, approval.KUBELET_SERVING_SIGNER, SERVING, "system:node:n1")
     event = WatchEvent("ADDED", msgspec.json.encode(found))
     caches.informers.of(approval.COLLECTION, CertificateSigningRequest).apply(event)
-    assert await controller.sync("c", approval.SERVING_PATIENCE_SECONDS) is None
+    assert await controller.sync("c", approval.SERVING_TIMEOUT_SECONDS) is None
     api.refuse.append(StatusError(500, "InternalError", "the store does not answer"))
     with pytest.raises(StatusError, match="the store does not answer"):  # so the runner tries again
-        await controller.sync("c", approval.SERVING_PATIENCE_SECONDS)
+        await controller.sync("c", approval.SERVING_TIMEOUT_SECONDS)
 
 
 @pytest.mark.parametrize("name", ["n1/status", "n1?", "n1#", "n%31", "N1", "n1 ", "n1\n", ""])

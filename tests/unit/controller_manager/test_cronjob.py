@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from controller_manager import options
-from controller_manager.catalog import Manager, control
+from controller_manager.catalog import ControllerManager, control
 from controller_manager.cronjob.controller import SCHEDULED, CronJobController
 from tests.manual_clock import ManualClock
 from tests.unit.controller_manager.caches import NOW, THEN, creates, deletes, events, owner
@@ -231,7 +231,7 @@ async def test_a_host_that_has_slept_makes_up_for_what_it_missed_at_once() -> No
     client = api.client()
     for kind, body in ((CRONS, crons.objects[CRONS, "report"]), (JOBS, {"metadata": {"name": "other"}})):
         api.put(f"{kind}/{body['metadata']['name']}", body)
-    make = partial(Manager, options.flags().parse(["--controllers=cronjob-controller"]), client, clock)
+    make = partial(ControllerManager, options.flags().parse(["--controllers=cronjob-controller"]), client, clock)
     controlling = asyncio.ensure_future(control(make, clock))
     for jobs in (0, 1):
         for _ in range(50):

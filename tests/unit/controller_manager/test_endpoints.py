@@ -10,8 +10,8 @@ import pytest
 from controller_manager.endpointslice import slices
 from controller_manager.endpointslice.controller import EndpointSliceController
 from controller_manager.endpointslice.endpoints import EndpointsController
+from controller_manager.endpointslice.host_endpoints import HostEndpointsController
 from controller_manager.endpointslice.mirroring import EndpointSliceMirroringController
-from controller_manager.endpointslice.node_servers import NodeServersController
 from controller_manager.views import Endpoint, EndpointSlice, ObjectReference
 from skiff.cluster.addons import manifests
 from tests.unit.controller_manager.caches import NOW, THEN, Caches, condition, creates, deletes, events, pod, replaces
@@ -337,9 +337,9 @@ def dns_node(name: str, address: str, ready: str = "True") -> dict[str, Any]:
     return {"metadata": {"name": name}, "status": status}
 
 
-def dns_setting() -> tuple[Caches, NodeServersController]:
+def dns_setting() -> tuple[Caches, HostEndpointsController]:
     caches = Caches()
-    controller = NodeServersController(caches.informers)
+    controller = HostEndpointsController(caches.informers)
     caches.put(SERVICES, DNS_SERVICE)
     caches.put("/api/v1/nodes", dns_node("n1", "10.0.0.1"))
     return caches, controller

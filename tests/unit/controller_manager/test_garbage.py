@@ -13,13 +13,13 @@ from msgspec import structs
 from apimachinery import errors
 from component_base.tasks import spawn
 from controller_manager import options
-from controller_manager.catalog import Manager
-from controller_manager.garbage_collector.controller import REST_SECONDS, RESYNC_SECONDS, GarbageCollector
-from controller_manager.garbage_collector.graph import FOREGROUND, ORPHAN, Graph
+from controller_manager.catalog import ControllerManager
+from controller_manager.garbage_collector.controller import RESYNC_SECONDS, WATCH_DELAY_SECONDS, GarbageCollector
+from controller_manager.garbage_collector.graph import FOREGROUND, ORPHAN, OwnerGraph
 from controller_manager.views import AnyObject
 from kubeclient.discovery import Resource
 from kubeclient.events import EventRecorder
-from kubeclient.informer import Informer, Informers
+from kubeclient.informer import Informer, InformerFactory
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient, WatchEvent
 from kubeclient.views import Meta, OwnerReference
@@ -33,8 +33,8 @@ SERVED = {
 }
 
 
-def new_graph() -> Graph:
-    graph = Graph()
+def new_graph() -> OwnerGraph:
+    graph = OwnerGraph()
     graph.served = SERVED
     return graph
 
@@ -103,7 +103,9 @@ class World(httpx.AsyncBaseTransport):
         client = RestClient(KubeConfig("http://memory"), transport=self)
         self.clock = ManualClock()
         self.reported: list[tuple[str, str]] = []
-        self.collector = GarbageCollector(client, self.clock, cast(EventRecorder, self), Informers(client, self.clock))
+        self.collector = GarbageCollector(
+            client, self.clock, cast(EventRecorder, self), InformerFactory(client, self.clock)
+        )
         self.graph = self.collector._graph
         self.graph.served = SERVED
 
@@ -278,7 +280,7 @@ async def test_orphaning_takes_the_references_off_before_the_owner_goes() -> Non
     world.graph.observe(SETS, meta("set", finalizers=[ORPHAN], deleting=True))
     assert await world.look_at("uid-set") == []
     world.graph.observe(PODS, meta("a", "set"))  # the watch of pods is behind
-    world.clock.advance(2 * REST_SECONDS)
+    world.clock.advance(2 * WATCH_DELAY_SECONDS)
     first, second = await world.look_at("uid-set")
     assert (first[1], first[2]["metadata"]["ownerReferences"]) == ("a", None)
     assert (second[1], second[2]["metadata"]["finalizers"]) == ("set", None)
@@ -332,7 +334,7 @@ async def test_an_apiserver_that_is_away_when_asked_for_its_kinds_is_asked_again
 
     clock = ManualClock()
     client = RestClient(KubeConfig("http://memory"), transport=httpx.MockTransport(refuse))
-    collector = GarbageCollector(client, clock, cast(EventRecorder, None), Informers(client, clock))
+    collector = GarbageCollector(client, clock, cast(EventRecorder, None), InformerFactory(client, clock))
     following = spawn(collector.follow_kinds(), "follow")
     for _ in range(2):
         for _ in range(50):
@@ -386,14 +388,14 @@ async def test_after_a_start_owners_stay_until_their_dependents_are_known(
     show(world, SETS, meta("set", finalizers=[finalizer], deleting=True))
     for _ in range(2):
         assert await world.look_at("uid-set") == []
-        world.clock.advance(2 * REST_SECONDS)
+        world.clock.advance(2 * WATCH_DELAY_SECONDS)
     again.clear()
     show(world, PODS, meta("a", "set"))
     show(world, NAMESPACES)
     await following
     assert "uid-set" in again
     await world.look_at("uid-set")
-    world.clock.advance(2 * REST_SECONDS)
+    world.clock.advance(2 * WATCH_DELAY_SECONDS)
     assert [name for _, name, _ in await world.look_at("uid-set")] == done
 
 
@@ -414,7 +416,7 @@ async def test_an_owner_stays_while_its_orphan_cannot_be_written() -> None:
     world.graph.observe(SETS, meta("set", finalizers=[ORPHAN], deleting=True))
     world.graph.observe("/apis/a.io/v1beta1/dbs", meta("a", "set"))
     await world.look_at("uid-set")
-    world.clock.advance(2 * REST_SECONDS)
+    world.clock.advance(2 * WATCH_DELAY_SECONDS)
     with pytest.raises(errors.StatusError):
         await world.look_at("uid-set")
     assert [name for _, name, _ in world.asked] == ["a"]
@@ -472,16 +474,16 @@ async def test_the_kind_of_an_owner_may_be_written_in_lower_case(monkeypatch: py
 
 async def test_it_learns_owners_from_what_other_controllers_watch(monkeypatch: pytest.MonkeyPatch) -> None:
     views: dict[str, Any] = {}
-    follow = Informers.of
+    follow = InformerFactory.of
 
-    def remember(informers: Informers, path: str, view: Any, name: str = "") -> Informer[Any]:
+    def remember(informers: InformerFactory, path: str, view: Any, name: str = "") -> Informer[Any]:
         views.update({} if name else {path: view})
         return follow(informers, path, view, name)
 
-    monkeypatch.setattr(Informers, "of", remember)
+    monkeypatch.setattr(InformerFactory, "of", remember)
     clock = ManualClock()
     client = RestClient(KubeConfig("http://memory"), transport=httpx.MockTransport(lambda request: httpx.Response(404)))
-    manager = Manager(options.flags().parse([]), client, clock)
+    manager = ControllerManager(options.flags().parse([]), client, clock)
     assert len(views) > 20
     without = [path for path, view in views.items() if not issubclass(get_type_hints(view)["metadata"], Meta)]
     assert not without, "these views leave out owners"

@@ -12,34 +12,34 @@ import msgspec
 import pytest
 
 from component_base.durations import parse_duration
+from component_base.error_isolation import ErrorIsolator
 from component_base.pki import CertificateAuthority
 from component_base.tasks import spawn
-from component_base.troubles import Troubles
 from controller_manager.gateway import addresses, statuses
-from controller_manager.gateway.controller import LOOK_SECONDS, MADE, GatewayController
-from controller_manager.gateway.decision import Decision, ParentState, decide, document
-from controller_manager.gateway.kinds import ROOT, Gateway, Other, Route
+from controller_manager.gateway.controller import APPLIED_ANNOTATION, DISCOVERY_SECONDS, GatewayController
+from controller_manager.gateway.kinds import ROOT, Gateway, Route, UntypedResource
 from controller_manager.gateway.listeners import intersect
-from controller_manager.gateway.references import PolicyState, References
-from controller_manager.ingress.certificates import Pairs
+from controller_manager.gateway.references import PolicyState, ReferenceResolver
+from controller_manager.gateway.route_attachment import ParentState, ResolvedGateways, decide, document
+from controller_manager.ingress.certificates import KeyPairCache
 from controller_manager.ingress.controller import SERVICES
-from controller_manager.views import DEFINITIONS, AnyObject, ConfigMap, EndpointSlice, Secret, Service
+from controller_manager.views import CRDS, AnyObject, ConfigMap, EndpointSlice, Secret, Service
 from kube_proxy.http.tables import merged
-from kubeclient.agreements.routes import (
+from kubeclient.contracts.routes import (
     HTTP_PORT,
+    INVALID_BACKEND,
     NAMESPACE,
-    NOBODY,
     OTHER_PORTS,
     SHARES,
-    BackendShare,
-    PathChange,
+    PathRewrite,
     ProxyListener,
     RouteBackend,
     RouteRule,
     RoutesDocument,
     ValueMatch,
+    WeightedBackend,
 )
-from kubeclient.informer import Informers
+from kubeclient.informer import InformerFactory
 from kubeclient.plan import Plan
 from kubeclient.rest import WatchEvent
 from tests.manual_clock import ManualClock
@@ -77,24 +77,24 @@ class Site:
         self.grants: list[Any] = []
         self.policies: list[Any] = []
         self.routes: dict[str, list[Any]] = {}
-        self.troubles = Troubles("test")
+        self.troubles = ErrorIsolator("test")
         self.is_shared = False
 
     def route(self, name: str, *rules: Any, kind: str = "HTTPRoute", age: int = 0, **spec: Any) -> None:
         spec = {"parentRefs": [{"name": "front", "namespace": "x"}], **spec, "rules": rules or [to("web")]}
         self.routes.setdefault(kind, []).append({"metadata": meta(name, age), "spec": spec})
 
-    def decide(self) -> Decision:
+    def decide(self) -> ResolvedGateways:
         def lookup(found: dict[str, Any], view: Any) -> Any:
             return lambda key: msgspec.convert(found[key], view) if key in found else None
 
-        self.references = References(
+        self.references = ReferenceResolver(
             lookup(self.services, Service),
             lookup(self.secrets, Secret),
             lookup(self.maps, ConfigMap),
-            Pairs().chain_and_key,
-            msgspec.convert(self.grants, list[Other]),
-            msgspec.convert(self.policies, list[Other]),
+            KeyPairCache().chain_and_key,
+            msgspec.convert(self.grants, list[UntypedResource]),
+            msgspec.convert(self.policies, list[UntypedResource]),
         )
         routes = {kind: msgspec.convert(found, list[Route]) for kind, found in self.routes.items()}
         gateways, sets = msgspec.convert(self.gateways, list[Gateway]), msgspec.convert(self.sets, list[Gateway])
@@ -186,7 +186,7 @@ def test_other_namespaces_must_allow_references() -> None:
     site = Site()
     site.route("web", to("y/web"))
     assert reason(site.parent("web").unresolved) == "RefNotPermitted"
-    assert site.rules()[0].shares[0].backend == NOBODY
+    assert site.rules()[0].shares[0].backend == INVALID_BACKEND
     origin = {"group": "gateway.networking.k8s.io", "kind": "HTTPRoute", "namespace": "x"}
     spec = {"from": [origin], "to": [{"group": "", "kind": "Service", "name": "else"}]}
     site.grants = [{"metadata": meta("y/grant"), "spec": spec}]
@@ -220,7 +220,7 @@ def test_filters_and_times() -> None:
     (rule,) = site.rules()
     assert rule.filters is not None
     assert rule.filters.request is not None
-    assert (rule.filters.host, rule.filters.path) == ("b", PathChange("prefix", "/new"))
+    assert (rule.filters.host, rule.filters.path) == ("b", PathRewrite("prefix", "/new"))
     assert (rule.filters.mirrors[0].share, rule.filters.request.set) == (5000, (("A", "1"),))
     assert (rule.request_timeout, rule.backend_timeout, parse_duration("0s")) == (90.0, 0.5, 0.0)
 
@@ -266,7 +266,7 @@ def test_the_order_that_another_controller_gave_a_status_stays() -> None:
 
 def test_the_ancestors_of_other_controllers_count_for_the_limit() -> None:
     body = {"metadata": meta("p"), "spec": {}, "status": {"ancestors": [{"controllerName": "example.com/other"}]}}
-    state = PolicyState(msgspec.convert(body, Other), None)
+    state = PolicyState(msgspec.convert(body, UntypedResource), None)
     assert len(statuses.policy(state, [f"x/{number}" for number in range(20)], NOW)) == 16
 
 
@@ -332,7 +332,7 @@ def test_the_oldest_policy_says_how_the_proxy_speaks_to_a_service() -> None:
     assert [one[0]["conditions"][0]["reason"] for one in told] == ["Accepted", "Conflicted"]
     assert told[0][0]["ancestorRef"]["name"] == "front"
     site.maps.clear()
-    assert site.rules()[0].shares[0].backend == NOBODY
+    assert site.rules()[0].shares[0].backend == INVALID_BACKEND
 
 
 def test_a_policy_has_all_its_targets_before_a_younger_one() -> None:
@@ -412,8 +412,8 @@ def test_weights_decide_how_often_an_endpoint_for_udp_counts() -> None:
     }
 
     def parts(**weights: int) -> list[tuple[int, str]]:
-        shares = [BackendShare(RouteBackend("x", name, "dns"), weight) for name, weight in weights.items()]
-        found = addresses.udp_slices(addresses.FrontService("f", udp={53: shares}), pieces.__getitem__)
+        shares = [WeightedBackend(RouteBackend("x", name, "dns"), weight) for name, weight in weights.items()]
+        found = addresses.udp_slices(addresses.GatewayService("f", udp={53: shares}), pieces.__getitem__)
         return [(len(one["endpoints"]), one["metadata"]["annotations"][SHARES]) for one in found]
 
     assert parts(a=7) == [(1, "1")]
@@ -451,9 +451,14 @@ def test_a_gateway_changes_no_tls_of_others_with_the_same_address(protocol: str,
 
 async def test_nothing_is_withdrawn_before_gateways_and_their_classes_are_known() -> None:
     api, clock = MemoryApi(), ManualClock()
-    informers = Informers(api.client(), clock)
+    informers = InformerFactory(api.client(), clock)
     controller = GatewayController(informers, api.client(), clock, is_shared=True)
-    noted = {"name": "gateway-1", "namespace": NAMESPACE, "annotations": {MADE: "x"}, "resourceVersion": "1"}
+    noted = {
+        "name": "gateway-1",
+        "namespace": NAMESPACE,
+        "annotations": {APPLIED_ANNOTATION: "x"},
+        "resourceVersion": "1",
+    }
     informers.of("/api/v1/secrets", Secret).apply(WatchEvent("ADDED", msgspec.json.encode({"metadata": noted})))
     api.put(f"{ROOT}/gateways/front", {"metadata": meta("front"), "spec": {"gatewayClassName": "skiff"}})
     theirs = {"metadata": {"name": "skiff"}, "spec": {"controllerName": "example.com/other"}}
@@ -462,7 +467,7 @@ async def test_nothing_is_withdrawn_before_gateways_and_their_classes_are_known(
     planned = []
     for served in (["gateways"], ["gateways", "gatewayclasses"]):
         api.put(ROOT, {"metadata": {}, "resources": [{"name": name} for name in served]})
-        clock.advance(LOOK_SECONDS)
+        clock.advance(DISCOVERY_SECONDS)
         for _ in range(200):
             await asyncio.sleep(0)
         planned.append(len(controller.reconcile("gateways", NOW).apart))
@@ -474,7 +479,7 @@ async def test_kinds_that_are_defined_while_discovery_is_read_are_followed_at_on
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     api, clock = MemoryApi(), ManualClock()
-    informers, client = Informers(api.client(), clock), api.client()
+    informers, client = InformerFactory(api.client(), clock), api.client()
     controller = GatewayController(informers, client, clock, is_shared=True)
     controller.watch(lambda key: None)
     name, served = "gatewayclasses.gateway.networking.k8s.io", list[Any]()
@@ -484,7 +489,7 @@ async def test_kinds_that_are_defined_while_discovery_is_read_are_followed_at_on
         if not served:
             served.append({"name": "gatewayclasses"})
             event = WatchEvent("ADDED", msgspec.json.encode({"metadata": {"name": name}}))
-            informers.of(DEFINITIONS, AnyObject, name).apply(event)
+            informers.of(CRDS, AnyObject, name).apply(event)
         return answer
 
     monkeypatch.setattr(client, "get", discovery)

@@ -9,22 +9,22 @@ from controller_manager.deployment.controller import DeploymentController
 from controller_manager.disruption.controller import DisruptionController
 from controller_manager.endpointslice.controller import COLLECTION, EndpointSliceController
 from controller_manager.endpointslice.endpoints import EndpointsController
+from controller_manager.endpointslice.host_endpoints import HostEndpointsController
 from controller_manager.endpointslice.mirroring import EndpointSliceMirroringController
-from controller_manager.endpointslice.node_servers import NodeServersController
 from controller_manager.endpointslice.slices import MANAGED_BY, MANAGER, SERVICE_NAME
 from controller_manager.load_balancer.controller import ALL
 from controller_manager.node.ipam import NodeIpamController
 from controller_manager.replicaset.controller import ReplicaSetController
 from controller_manager.statefulset.controller import StatefulSetController
 from controller_manager.volumes.claims import PersistentVolumeBinder
-from kubeclient.agreements.volumes import CLAIMS, VOLUMES
-from kubeclient.selections import Selections
+from kubeclient.contracts.volumes import CLAIMS, VOLUMES
+from kubeclient.selector_index import SelectorIndex
 from tests.steps import lines_run
 from tests.unit.controller_manager.caches import NOW, Caches, owner, patches, pod
 from tests.unit.controller_manager.test_load_balancer import SERVICES, Balanced
 
 SIMPLE = (
-    *(DeploymentController, ReplicaSetController, NodeServersController),
+    *(DeploymentController, ReplicaSetController, HostEndpointsController),
     *(EndpointSliceController, EndpointsController, EndpointSliceMirroringController),
 )
 
@@ -64,7 +64,7 @@ def test_the_work_for_one_application_is_the_same_beside_hundreds(kind: type) ->
 
 
 def test_autoscalers_find_their_rivals_without_a_look_at_all_others() -> None:
-    known, labels = Selections[str](), {"all": "web", "app": "a7", "tier": "web"}
+    known, labels = SelectorIndex[str](), {"all": "web", "app": "a7", "tier": "web"}
     texts = [(f"x/{number}", f"all=web,app=a{number},tier=web") for number in range(200)]
     texts += [("x/any", "app"), ("x/some", "app in (a7,b)"), ("y/7", "app=a7"), ("x/gone", "app=a7")]
     for key, text in (*texts, ("x/gone", "app=other")):

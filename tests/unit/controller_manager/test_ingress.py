@@ -20,8 +20,8 @@ from controller_manager.ingress.controller import ALL, SECRETS, IngressControlle
 from controller_manager.ingress.published import SHARED
 from controller_manager.ingress.routing import CLASSES, INGRESSES
 from kinds.core.secret import secret_validate
-from kubeclient.agreements.nginx import INVALID, PREFIX
-from kubeclient.agreements.routes import (
+from kubeclient.contracts.nginx import INVALID, PREFIX
+from kubeclient.contracts.routes import (
     ABSENT,
     INGRESS_CONTROLLER,
     NAMESPACE,

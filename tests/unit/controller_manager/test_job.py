@@ -11,7 +11,7 @@ from controller_manager.job.controller import JobController, TtlAfterFinishedCon
 from controller_manager.job.views import FINALIZER, INDEX
 from kinds.batch.job import status as job_status
 from kubeclient.events import EventRecorder
-from kubeclient.executor import Executor
+from kubeclient.executor import PlanExecutor
 from kubeclient.plan import Delete, Patch
 from kubeclient.runner import ControllerRunner
 from tests.unit.controller_manager.caches import NOW, Caches, actions, creates, deletes
@@ -403,7 +403,7 @@ async def test_a_job_that_a_quota_has_refused_for_long_is_tried_every_minute() -
     jobs = Jobs()
     api, clock = jobs.caches.api, jobs.caches.clock
     client = api.client()
-    executor = Executor(client, jobs.caches.informers, EventRecorder(client, "test", "", clock), clock)
+    executor = PlanExecutor(client, jobs.caches.informers, EventRecorder(client, "test", "", clock), clock)
     runner = ControllerRunner(jobs.controller, executor, clock)
     runner.queue._failures[KEY] = 20
     api.refuse = [StatusError(403, "Forbidden", "exceeded quota")]

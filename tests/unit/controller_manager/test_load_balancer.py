@@ -12,8 +12,8 @@ from controller_manager.load_balancer.controller import ALL, EXCLUDED, LoadBalan
 from kinds.parts.metadata import ANNOTATIONS_LIMIT
 from kube_proxy import views
 from kube_proxy.rules.service_map import flatten
-from kubeclient.agreements.host_ports import PREFIX, QUESTION, annotation, answer
-from kubeclient.agreements.load_balancers import HOME, Pool
+from kubeclient.contracts.host_ports import CHECK_REQUEST, PREFIX, annotation, answer
+from kubeclient.contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION, LoadBalancerIPPool
 from tests.unit.controller_manager.caches import condition
 from tests.unit.controller_manager.world import World, merge
 
@@ -25,7 +25,7 @@ class Balanced(World):
 
     def __init__(self, *pool: str, nodes: str = "ab") -> None:
         super().__init__()
-        self.controller = LoadBalancerController(self.caches.informers, Pool(pool) if pool else None)
+        self.controller = LoadBalancerController(self.caches.informers, LoadBalancerIPPool(pool) if pool else None)
         self.keys: list[str] = []
         self.controller.watch(self.keys.append)
         self.used: dict[str, str] = {}
@@ -71,7 +71,7 @@ def test_a_service_gets_the_addresses_of_the_nodes() -> None:
     world = Balanced()
     world.service("web")
     world.step(ALL)
-    assert world.notes("a") == {f"{PREFIX}tcp-80": QUESTION}, "nothing is taken before the node has answered"
+    assert world.notes("a") == {f"{PREFIX}tcp-80": CHECK_REQUEST}, "nothing is taken before the node has answered"
     assert world.addresses("web") == ["192.0.2.1", "192.0.2.2"]
     world.drop(SERVICES, "web")
     world.turn()
@@ -335,14 +335,16 @@ def test_one_node_answers_for_an_address_of_the_pool_and_another_when_it_is_lost
     world = Balanced("198.51.100.7")
     world.service("web")
     assert world.addresses("web") == ["198.51.100.7"]
-    home = world.objects[SERVICES, "web"]["metadata"]["annotations"][HOME]
+    home = world.objects[SERVICES, "web"]["metadata"]["annotations"][ANNOUNCING_NODE_ANNOTATION]
     world.node(home, "192.0.2.1", "Unknown")
     assert world.addresses("web") == ["198.51.100.7"]
-    other = world.objects[SERVICES, "web"]["metadata"]["annotations"][HOME]
+    other = world.objects[SERVICES, "web"]["metadata"]["annotations"][ANNOUNCING_NODE_ANNOTATION]
     assert {home, other} == {"a", "b"}
     world.node(other, "192.0.2.2", "Unknown")
     world.turn()
-    assert world.objects[SERVICES, "web"]["metadata"]["annotations"][HOME] == other, "only its kubelet may be away"
+    assert world.objects[SERVICES, "web"]["metadata"]["annotations"][ANNOUNCING_NODE_ANNOTATION] == other, (
+        "only its kubelet may be away"
+    )
 
 
 def test_a_requested_address_is_given_or_refused() -> None:
@@ -358,7 +360,7 @@ def test_a_requested_address_is_given_or_refused() -> None:
 )
 def test_a_pool_says_what_is_wrong_with_it(part: str) -> None:
     with pytest.raises(ValueError, match=r"pool has|is no address|ends before"):
-        Pool([part])
+        LoadBalancerIPPool([part])
 
 
 @pytest.mark.odd_objects

@@ -6,9 +6,9 @@ from typing import Any
 import httpx
 import pytest
 
-from controller_manager.namespace.controller import NamespaceController, Remains, conditions_of
+from controller_manager.namespace.controller import NamespaceController, RemainingContent, conditions_of
 from controller_manager.views import Namespace
-from kubeclient.informer import Informers
+from kubeclient.informer import InformerFactory
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient, WatchEvent
 from tests.manual_clock import ManualClock
@@ -73,7 +73,7 @@ class Server(httpx.AsyncBaseTransport):
 
 def controller(server: Server, deleting: bool = True) -> NamespaceController:
     client = RestClient(KubeConfig("http://memory"), transport=server)
-    informers = Informers(client, ManualClock())
+    informers = InformerFactory(client, ManualClock())
     meta = {"name": "x", **({"deletionTimestamp": "2027-01-01T00:00:00Z"} if deleting else {})}
     body = {
         "metadata": {**meta, "finalizers": server.stored["metadata"].get("finalizers", [])},
@@ -219,20 +219,20 @@ async def test_a_namespace_that_is_not_being_deleted_is_left_alone() -> None:
 @pytest.mark.parametrize(
     ("remains", "kind_of", "text"),
     [
-        (Remains(discovery="down"), "NamespaceDeletionDiscoveryFailure", "down"),
+        (RemainingContent(discovery="down"), "NamespaceDeletionDiscoveryFailure", "down"),
         (
-            Remains(failures=["b", "a"]),
+            RemainingContent(failures=["b", "a"]),
             "NamespaceDeletionContentFailure",
             "Failed to delete all resource types, 2 remaining: a, b",
         ),
         (
-            Remains(counts={"a.": 1}, finalizers={"f": 1}),
+            RemainingContent(counts={"a.": 1}, finalizers={"f": 1}),
             "NamespaceFinalizersRemaining",
             "Some content in the namespace has finalizers remaining: f in 1 resource instances",
         ),
     ],
 )
-def test_conditions_say_what_is_in_the_way(remains: Remains, kind_of: str, text: str) -> None:
+def test_conditions_say_what_is_in_the_way(remains: RemainingContent, kind_of: str, text: str) -> None:
     found = {c["type"]: c for c in conditions_of(remains)}
     assert (found[kind_of]["status"], found[kind_of]["message"]) == ("True", text)
     assert sum(c["status"] == "True" for c in found.values()) >= 1
@@ -243,13 +243,13 @@ def test_new_words_for_a_failure_bring_no_round_before_its_time() -> None:
     emptying, keys = controller(Server()), list[str]()
     emptying.watch(keys.append)
 
-    def brings_a_round(remains: Remains) -> bool:
+    def brings_a_round(remains: RemainingContent) -> bool:
         keys.clear()
         meta = {"name": "x", "deletionTimestamp": "2027-01-01T00:00:00Z"}
         body = {"metadata": meta, "status": {"conditions": conditions_of(remains)}}
         emptying._namespaces.apply(WatchEvent("MODIFIED", json.dumps(body).encode()))
         return bool(keys)
 
-    assert brings_a_round(Remains(failures=["request 1 is denied"]))
-    assert not brings_a_round(Remains(failures=["request 2 is denied"]))
-    assert brings_a_round(Remains({"pods.": 1}, failures=["request 3 is denied"]))
+    assert brings_a_round(RemainingContent(failures=["request 1 is denied"]))
+    assert not brings_a_round(RemainingContent(failures=["request 2 is denied"]))
+    assert brings_a_round(RemainingContent({"pods.": 1}, failures=["request 3 is denied"]))

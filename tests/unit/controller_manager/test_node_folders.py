@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from controller_manager.volumes.node_folders import FINALIZER, HOSTNAME, NODES, NodeFolderProvisioner
-from kubeclient.agreements import node_folders
-from kubeclient.agreements.node_folders import DISCARD, GONE, MAKE, PREFIX, PROVISIONER, REMOVE
-from kubeclient.agreements.volumes import CLAIMS, CLASSES, SELECTED_NODE, VOLUMES
+from controller_manager.volumes.local_path_provisioner import FINALIZER, HOSTNAME, NODES, LocalPathProvisioner
+from kubeclient.contracts import local_path_volumes
+from kubeclient.contracts.local_path_volumes import DISCARD, GONE, MAKE, PREFIX, PROVISIONER, REMOVE
+from kubeclient.contracts.volumes import CLAIMS, CLASSES, SELECTED_NODE, VOLUMES
 from tests.unit.controller_manager.caches import THEN
 from tests.unit.controller_manager.test_volumes import Storage
 from tests.unit.controller_manager.world import merge
@@ -23,7 +23,7 @@ class Provisioned(Storage):
     def __init__(self, **of_class: Any) -> None:
         super().__init__()
         self.binder = self.controller
-        self.provisioner = NodeFolderProvisioner(self.caches.informers)
+        self.provisioner = LocalPathProvisioner(self.caches.informers)
         self.asked: list[str] = []
         self.provisioner.watch(self.asked.append)
         for name in ("a", "b"):
@@ -65,7 +65,7 @@ class Provisioned(Storage):
         self.claim(storageClassName="standard")
         self.select("a")
         self.turn()
-        self.answer(node_folders.made(f"/folders/{VOLUME}"))
+        self.answer(local_path_volumes.made(f"/folders/{VOLUME}"))
         self.turn()
         assert self.bound() == VOLUME
         return self.objects[VOLUMES, VOLUME]
@@ -84,7 +84,7 @@ def test_a_claim_gets_a_folder_on_the_node_of_its_first_pod() -> None:
     world.turn()
     assert (world.order("a"), world.order("b")) == (MAKE, "")
     assert VOLUME not in world.all(VOLUMES), "there is no volume before there is a folder"
-    world.answer(node_folders.made("/folders/x"))
+    world.answer(local_path_volumes.made("/folders/x"))
     world.turn()
     assert world.bound() == VOLUME
     assert world.order() == "", "what is settled is not kept on the node"
@@ -178,7 +178,7 @@ def test_another_node_is_chosen_when_the_first_cannot() -> None:
     world.claim(storageClassName="standard")
     world.select("a")
     world.turn()
-    world.answer(node_folders.failed("cannot make a folder for the volume: No space left on device"))
+    world.answer(local_path_volumes.failed("cannot make a folder for the volume: No space left on device"))
     world.turn()
     text = 'failed to provision volume with StorageClass "standard": node "a": cannot make a folder for the volume: '
     assert ("ProvisioningFailed", f"{text}No space left on device") in world.events
@@ -208,11 +208,11 @@ def test_a_node_cannot_have_another_one_show_its_files() -> None:
     world.node("a", **{HOSTNAME: "b"})
     world.claim(storageClassName="standard")
     world.select("a")
-    world.answer(node_folders.made("/etc"))
+    world.answer(local_path_volumes.made("/etc"))
     world.turn()
     assert not world.all(VOLUMES)
     world.node("a")
-    world.answer(node_folders.made("/folders/../../etc"))
+    world.answer(local_path_volumes.made("/folders/../../etc"))
     world.select("a")
     world.turn()
     assert not world.all(VOLUMES)

@@ -6,12 +6,12 @@ import pytest
 
 from apimachinery.patch import strategic
 from controller_manager import options
-from controller_manager.catalog import ENTRIES, Parts
-from controller_manager.node.eviction import TaintEvictionController
+from controller_manager.catalog import ENTRIES, ControllerContext
 from controller_manager.node.ipam import NodeIpamController
 from controller_manager.node.lifecycle import NodeLifecycleController
 from controller_manager.node.object_ttl import ANNOTATION, ObjectTtlController
 from controller_manager.node.pod_gc import LOST_SECONDS, QUARANTINE_SECONDS, PodGcController
+from controller_manager.node.taint_eviction import TaintEvictionController
 from controller_manager.views import Taint
 from kinds.podspec.node_matching import Toleration, tolerates
 from kinds.resources import find_kind
@@ -77,7 +77,7 @@ def test_nodes_get_no_addresses_of_services() -> None:
     caches = Caches()
     flags = ["--allocate-node-cidrs", "--cluster-cidr=10.0.0.0/16,fd00::/56"]
     values = options.flags().parse_or_raise([*flags, "--service-cluster-ip-range=10.0.0.0/22,fd00::/108"])
-    parts = Parts(values, caches.api.client(), caches.informers, caches.clock, None)  # type: ignore[arg-type]
+    parts = ControllerContext(values, caches.api.client(), caches.informers, caches.clock, None)  # type: ignore[arg-type]
     controller = ENTRIES["node-ipam-controller"].build(parts)
     assert isinstance(controller, NodeIpamController)
     caches.put(NODES, node("a"))

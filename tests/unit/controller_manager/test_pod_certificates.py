@@ -3,7 +3,7 @@
 import pytest
 
 from controller_manager.certificates.root_ca import BUNDLES, TrustBundlePublisher
-from controller_manager.certificates.signing import POD_REQUESTS, RequestCleaner
+from controller_manager.certificates.signing import POD_REQUESTS, CsrCleaner
 from tests.unit.controller_manager.caches import NOW, Caches, actions, creates, deletes, patches
 
 
@@ -33,7 +33,7 @@ def test_bundles_of_earlier_authorities_go_and_those_of_others_stay() -> None:
 
 def test_requests_live_for_a_quarter_of_an_hour() -> None:
     caches = Caches()
-    controller = RequestCleaner(caches.informers, POD_REQUESTS)
+    controller = CsrCleaner(caches.informers, POD_REQUESTS)
     caches.put(POD_REQUESTS, {"metadata": {"name": "r", "namespace": "web"}})
     assert controller.reconcile("web/r", NOW).requeue_after == pytest.approx(841)
     (deletion,) = actions(controller.reconcile("web/r", NOW + 841))

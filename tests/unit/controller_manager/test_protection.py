@@ -2,12 +2,12 @@
 
 from typing import Any
 
-from controller_manager.protection import (
+from controller_manager.storage_protection import (
     AttributesClassProtectionController,
     ClaimProtectionController,
     VolumeProtectionController,
 )
-from kubeclient.agreements.volumes import ATTRIBUTES_CLASSES
+from kubeclient.contracts.volumes import ATTRIBUTES_CLASSES
 from kubeclient.plan import Plan
 from tests.unit.controller_manager.caches import NOW, THEN, Caches, owner, patches, pod
 

@@ -3,7 +3,7 @@
 from typing import Any
 
 from apimachinery.errors import forbidden
-from controller_manager.replicaset.controller import ReplicaSetController, first_to_go
+from controller_manager.replicaset.controller import ReplicaSetController, pods_to_delete
 from tests.unit.controller_manager.caches import NOW, THEN, Caches, creates, deletes, owner, patches, pod, status_of
 
 SETS = "/apis/apps/v1/replicasets"
@@ -73,14 +73,14 @@ def test_younger_pods_go_first_if_they_are_much_younger() -> None:
         ready = {"type": "Ready", "status": "True", "lastTransitionTime": f"2027-01-15T07:59:{second}Z"}
         caches.put(PODS, {**pod(name, OWNER, meta={"uid": uid}), "status": {"phase": "Running", "conditions": [ready]}})
     pods = caches.informers.at(PODS).values()  # type: ignore[union-attr]
-    assert [one.metadata.name for one in first_to_go(pods, pods, 2, NOW)] == ["c", "a"]
+    assert [one.metadata.name for one in pods_to_delete(pods, pods, 2, NOW)] == ["c", "a"]
 
 
 def test_crowded_nodes_are_thinned_first() -> None:
     caches = Caches()
     make(caches, 0, pod("a", OWNER, node="n1"), pod("b", OWNER, node="n1"), pod("c", OWNER, node="n2"))
     pods = caches.informers.at(PODS).values()  # type: ignore[union-attr]
-    assert first_to_go(pods, pods, 1, NOW)[0].spec.nodeName == "n1"
+    assert pods_to_delete(pods, pods, 1, NOW)[0].spec.nodeName == "n1"
 
 
 def test_ended_pods_are_replaced_and_ending_ones_are_not_counted() -> None:

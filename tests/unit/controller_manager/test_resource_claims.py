@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from controller_manager.resourceclaim.controller import DOUBT_SECONDS, ResourceClaimController
-from kubeclient.agreements.devices import CLAIMS, FINALIZER, TEMPLATES
+from controller_manager.resourceclaim.controller import MISSING_POD_GRACE_SECONDS, ResourceClaimController
+from kubeclient.contracts.devices import CLAIMS, FINALIZER, TEMPLATES
 from tests.unit.controller_manager.caches import NOW, THEN, pod
 from tests.unit.controller_manager.world import PODS, World
 
@@ -77,7 +77,7 @@ def test_the_last_user_gives_the_devices_back() -> None:
     world.drop(PODS, "q")
     world.step("x/shared")
     assert "allocation" in world.status(CLAIMS, "shared"), "the watch of pods may be behind"
-    world.now = NOW + DOUBT_SECONDS
+    world.now = NOW + MISSING_POD_GRACE_SECONDS
     world.settle("x/shared", run=False)
     assert not world.status(CLAIMS, "shared").get("allocation")
     assert world.objects[CLAIMS, "shared"]["metadata"]["finalizers"] == []
@@ -98,8 +98,8 @@ def test_a_user_keeps_its_devices_while_the_watch_of_pods_is_broken() -> None:
     world = Claims()
     world.add_claim("c", "p")
     world.step("x/c")
-    world.now = NOW + 100 * DOUBT_SECONDS
-    assert world.step("x/c").requeue_after == DOUBT_SECONDS
+    world.now = NOW + 100 * MISSING_POD_GRACE_SECONDS
+    assert world.step("x/c").requeue_after == MISSING_POD_GRACE_SECONDS
     assert world.status(CLAIMS, "c")["allocation"]
     world.add_pod("p", "n1", resourceClaimName="c")
     assert world.step("x/c").is_empty
@@ -111,7 +111,7 @@ def test_a_user_keeps_its_devices_while_the_watch_shows_an_earlier_pod_of_its_na
     world.add_claim("c", "p")
     world.step("x/c")
     assert world.status(CLAIMS, "c").get("allocation")
-    world.now = NOW + DOUBT_SECONDS
+    world.now = NOW + MISSING_POD_GRACE_SECONDS
     world.caches.catch_up(PODS)
     world.step("x/c")
     assert not world.status(CLAIMS, "c").get("allocation"), "the other pod is the later one"

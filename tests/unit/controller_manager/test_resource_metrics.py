@@ -11,20 +11,20 @@ import msgspec
 import pytest
 
 from apimachinery.errors import StatusError
-from controller_manager.resource_metrics import documents
+from controller_manager.resource_metrics import responses
 from controller_manager.resource_metrics.api import ResourceMetricsApi
-from controller_manager.resource_metrics.kubelets import (
+from controller_manager.resource_metrics.scraper import (
     FIRST_GAP,
-    Kubelets,
-    NoAnswer,
-    Point,
-    Use,
+    KubeletScraper,
+    MetricsPoint,
+    ResourceUsage,
+    ScrapeError,
     read,
     used,
     used_by_pods,
 )
-from kubelet.server.stats import Sample, Usage, resource_metrics
-from serving.delegated import PathAttributes, ResourceAttributes
+from kubelet.server.stats import StatsSample, Usage, resource_metrics
+from serving.delegated_auth import PathAttributes, ResourceAttributes
 from tests.manual_clock import ManualClock
 from tests.unit.kubeclient.memory_api import MemoryApi
 from tests.unit.kubelet.turns import settled
@@ -35,7 +35,7 @@ START = 1_800_000_000.0
 def exposition(at: float, cpu: float, pod: str = "web", memory: int = 64 << 20) -> str:
     """The text that our kubelet writes for one container that has run since `START`."""
     use = Usage("id", "app", pod, "x", "uid", START, cpu, 0.0, memory, memory, memory, 0, 0)
-    return resource_metrics(Sample(at=at, containers=(use,), node=Usage(cpu_seconds=2 * cpu, memory=1 << 30)))
+    return resource_metrics(StatsSample(at=at, containers=(use,), node=Usage(cpu_seconds=2 * cpu, memory=1 << 30)))
 
 
 class Machines:
@@ -51,7 +51,7 @@ class Machines:
     async def get(self, server: str, path: str) -> str:
         self.asked.append(server)
         if server in self.dead:
-            raise NoAnswer(f"{server} does not answer")
+            raise ScrapeError(f"{server} does not answer")
         now = self.clock.now()
         now -= now % self.period if self.period else 0.0
         return exposition(now, (now - START) / 4)
@@ -77,42 +77,48 @@ def machines(clock: Impatient) -> Machines:
 
 
 @pytest.fixture
-def kubelets(machines: Machines, clock: Impatient) -> Kubelets:
-    return Kubelets(machines, clock)  # type: ignore[arg-type]
+def kubelets(machines: Machines, clock: Impatient) -> KubeletScraper:
+    return KubeletScraper(machines, clock)  # type: ignore[arg-type]
 
 
 def test_what_a_kubelet_says() -> None:
     found = read(exposition(START + 20, 5.0), 0.0)
-    assert found.node == Point(START + 20, 10.0, 1 << 30)
-    assert found.pods == {("x", "web"): {"app": Point(START + 20, 5.0, 64 << 20, START)}}
+    assert found.node == MetricsPoint(START + 20, 10.0, 1 << 30)
+    assert found.pods == {("x", "web"): {"app": MetricsPoint(START + 20, 5.0, 64 << 20, START)}}
 
 
 @pytest.mark.parametrize(
     ("before", "now", "cores"),
     [
-        (Point(10.0, 1.0, 1), Point(20.0, 6.0, 1), 0.5),
-        (Point(20.0, 6.0, 1), Point(20.0, 6.0, 1), None),  # there is no second measurement
-        (Point(10.0, 9.0, 1), Point(20.0, 6.0, 1), None),  # the container has restarted
-        (Point(10.0, 9.0, 1, 2.0), Point(30.0, 6.0, 1, 18.0), 0.5),  # it has, and is measured from its new start
-        (None, Point(20.0, 6.0, 1, 8.0), 0.5),  # a young container is measured from its start
-        (None, Point(20.0, 6.0, 1, 15.0), None),  # too young
-        (None, Point(2000.0, 6.0, 1, 15.0), None),
-        (Point(10.0, 1.0, 1), Point(20.0, 6.0, 0), None),  # ended
+        (MetricsPoint(10.0, 1.0, 1), MetricsPoint(20.0, 6.0, 1), 0.5),
+        (MetricsPoint(20.0, 6.0, 1), MetricsPoint(20.0, 6.0, 1), None),  # there is no second measurement
+        (MetricsPoint(10.0, 9.0, 1), MetricsPoint(20.0, 6.0, 1), None),  # the container has restarted
+        (
+            MetricsPoint(10.0, 9.0, 1, 2.0),
+            MetricsPoint(30.0, 6.0, 1, 18.0),
+            0.5,
+        ),  # it has, and is measured from its new start
+        (None, MetricsPoint(20.0, 6.0, 1, 8.0), 0.5),  # a young container is measured from its start
+        (None, MetricsPoint(20.0, 6.0, 1, 15.0), None),  # too young
+        (None, MetricsPoint(2000.0, 6.0, 1, 15.0), None),
+        (MetricsPoint(10.0, 1.0, 1), MetricsPoint(20.0, 6.0, 0), None),  # ended
     ],
 )
-def test_rates(before: Point | None, now: Point, cores: float | None) -> None:
+def test_rates(before: MetricsPoint | None, now: MetricsPoint, cores: float | None) -> None:
     found = used(before, now)
     assert (found.cpu if found else None) == cores
 
 
 def test_a_pod_counts_whole_or_not_at_all() -> None:
     before, now = read(exposition(10.0, 1.0), 0.0), read(exposition(20.0, 2.0), 0.0)
-    assert used_by_pods(before, now) == {("x", "web"): {"app": Use(20.0, 10.0, 0.1, 64 << 20)}}
-    now.pods["x", "web"]["other"] = Point(20.0, 1.0, 1)
+    assert used_by_pods(before, now) == {("x", "web"): {"app": ResourceUsage(20.0, 10.0, 0.1, 64 << 20)}}
+    now.pods["x", "web"]["other"] = MetricsPoint(20.0, 1.0, 1)
     assert used_by_pods(before, now) == {}
 
 
-async def test_kubelets_are_asked_when_somebody_reads(kubelets: Kubelets, machines: Machines, clock: Impatient) -> None:
+async def test_kubelets_are_asked_when_somebody_reads(
+    kubelets: KubeletScraper, machines: Machines, clock: Impatient
+) -> None:
     first = (await kubelets.uses({"n1": "a"}))["n1"]
     assert first.node is not None
     assert first.node.cpu == pytest.approx(0.5)
@@ -131,7 +137,7 @@ async def test_kubelets_are_asked_when_somebody_reads(kubelets: Kubelets, machin
     assert third.window == pytest.approx(FIRST_GAP), "not since the hour before"
 
 
-async def test_kubelets_that_measure_seldom(kubelets: Kubelets, machines: Machines, clock: Impatient) -> None:
+async def test_kubelets_that_measure_seldom(kubelets: KubeletScraper, machines: Machines, clock: Impatient) -> None:
     machines.period = 10.0
     assert (await kubelets.uses({"n1": "a"}))["n1"].node is None, "not known yet"
     clock.advance(12.0)
@@ -140,7 +146,7 @@ async def test_kubelets_that_measure_seldom(kubelets: Kubelets, machines: Machin
     assert found.window == 10.0
 
 
-async def test_a_clock_that_is_set_back_stops_no_metrics(kubelets: Kubelets, clock: Impatient) -> None:
+async def test_a_clock_that_is_set_back_stops_no_metrics(kubelets: KubeletScraper, clock: Impatient) -> None:
     await kubelets.uses({"n": "https://n"})
     clock.set(clock.now() - 300)
     for _ in range(3):
@@ -150,7 +156,7 @@ async def test_a_clock_that_is_set_back_stops_no_metrics(kubelets: Kubelets, clo
     assert found.at == clock.now()
 
 
-async def test_a_dead_node_is_left_out(kubelets: Kubelets, machines: Machines) -> None:
+async def test_a_dead_node_is_left_out(kubelets: KubeletScraper, machines: Machines) -> None:
     machines.dead.add("b")
     assert set(await kubelets.uses({"n1": "a", "n2": "b"})) == {"n1"}
     machines.asked.clear()
@@ -170,8 +176,8 @@ def cluster() -> MemoryApi:
     return api
 
 
-@pytest.mark.parametrize("version", documents.VERSIONS)
-async def test_answers(kubelets: Kubelets, machines: Machines, version: str) -> None:
+@pytest.mark.parametrize("version", responses.VERSIONS)
+async def test_answers(kubelets: KubeletScraper, machines: Machines, version: str) -> None:
     api = ResourceMetricsApi(cluster().client(), kubelets.uses)
     base = f"/apis/metrics.k8s.io/{version}"
 
@@ -195,7 +201,7 @@ async def test_answers(kubelets: Kubelets, machines: Machines, version: str) -> 
         assert refused.value.code == code
 
 
-def test_what_one_must_be_allowed(kubelets: Kubelets) -> None:
+def test_what_one_must_be_allowed(kubelets: KubeletScraper) -> None:
     api = ResourceMetricsApi(MemoryApi().client(), kubelets.uses)
     base = "/apis/metrics.k8s.io/v1beta1"
     assert api.attributes("get", base) == PathAttributes("get", base)
@@ -213,8 +219,8 @@ def _references(value: Any) -> set[str]:
 
 
 def test_documents_for_explain_are_complete() -> None:
-    index = documents.document("/openapi/v3")
-    third, second = documents.document("/openapi/v3/apis/metrics.k8s.io/v1beta1"), documents.document("/openapi/v2")
+    index = responses.document("/openapi/v3")
+    third, second = responses.document("/openapi/v3/apis/metrics.k8s.io/v1beta1"), responses.document("/openapi/v2")
     assert index is not None
     assert third is not None
     assert second is not None
@@ -228,12 +234,12 @@ def test_documents_for_explain_are_complete() -> None:
         assert len(document["paths"]) == (5 if document is third else 10)
         # Go's clients leave empty parts out when they write what they have read.
         assert not re.search(rb"\[\]|\{\}", msgspec.json.encode(document))
-    assert documents.document("/openapi/v3/apis/other/v1") is None
+    assert responses.document("/openapi/v3/apis/other/v1") is None
 
 
 async def test_all_kubelets_share_the_pause_between_their_first_readings() -> None:
     machines = Machines(clock := ManualClock(START + 600))
-    kubelets = Kubelets(machines, clock)  # type: ignore[arg-type]
+    kubelets = KubeletScraper(machines, clock)  # type: ignore[arg-type]
     reading = asyncio.ensure_future(kubelets.uses({f"n{number}": f"s{number}" for number in range(100)}))
     await settled()
     assert len(machines.asked) == 100
@@ -241,7 +247,7 @@ async def test_all_kubelets_share_the_pause_between_their_first_readings() -> No
     assert len(await reading) == 100
 
 
-async def test_only_the_nodes_of_the_pods_are_read(kubelets: Kubelets) -> None:
+async def test_only_the_nodes_of_the_pods_are_read(kubelets: KubeletScraper) -> None:
     client = cluster().client()
     with patch.object(client, "get_bytes", wraps=client.get_bytes) as asked:
         await ResourceMetricsApi(client, kubelets.uses).answer("GET", "/apis/metrics.k8s.io/v1beta1/pods", {}, "")

@@ -13,9 +13,9 @@ from apimachinery.errors import StatusError
 from controller_manager.resource_quota import MANY, ResourceQuotaController, limited_kinds, uncounted, usage_of
 from controller_manager.views import AnyObject
 from kinds.core import quota
-from kinds.podspec.resources import Amounts, add
+from kinds.podspec.resources import ResourceList, add
 from kinds.resources import find
-from kubeclient.agreements.volumes import CLAIMS
+from kubeclient.contracts.volumes import CLAIMS
 from kubeclient.informer import Informer
 from kubeclient.rest import WatchEvent
 from tests.manual_clock import ManualClock
@@ -47,12 +47,12 @@ def counted(
     plural: str,
     *items: dict[str, Any],
     group: str = "",
-    around: quota.Around = quota.ALONE,
+    around: quota.ResourceClaimContext = quota.EMPTY_CONTEXT,
     **spec: Any,
 ) -> dict[str, str]:
     info = find(group, "v1", plural)
     assert info is not None
-    used: Amounts = dict.fromkeys(hard, quota.ZERO)
+    used: ResourceList = dict.fromkeys(hard, quota.ZERO)
     for item in items:
         add(used, usage_of({"spec": {"hard": hard, **spec}}, info, item, NOW, around))
     return {name: str(amount) for name, amount in used.items()}
@@ -97,7 +97,7 @@ def test_devices_by_class() -> None:
     hard = {f"{name}.deviceclass.resource.k8s.io/devices": "99" for name in ("gpus", "nics")}
     extended = dict.fromkeys(("requests.deviceclass.resource.kubernetes.io/gpus", "requests.a.com/gpu"), "5")
     # Admission lists no pods for it: there may be thousands.
-    around = quota.Around([GPUS], pod=pytest.fail, claims=pytest.fail)
+    around = quota.ResourceClaimContext([GPUS], pod=pytest.fail, claims=pytest.fail)
     assert counted({**hard, **extended}, "resourceclaims", claim, group="resource.k8s.io", around=around) == {
         **dict(zip(hard, ("5", "32"), strict=True)),
         **extended,
@@ -130,7 +130,7 @@ def test_devices_count_once_for_a_pod_and_the_claim_that_was_made_for_it(named: 
 
     names = ("requests.a.com/gpu", "requests.deviceclass.resource.kubernetes.io/gpus")
     claims = claim("second", 11), claim("first", 10)
-    around = quota.Around([GPUS], {"p": user}.get, lambda: claims)
+    around = quota.ResourceClaimContext([GPUS], {"p": user}.get, lambda: claims)
     found = counted(dict.fromkeys(names, "9"), "resourceclaims", *claims, group="resource.k8s.io", around=around)
     assert found == dict(zip(names, expected, strict=True))
 

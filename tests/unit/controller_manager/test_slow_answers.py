@@ -8,11 +8,11 @@ import pytest
 
 from component_base.tasks import first_of
 from controller_manager import options
-from controller_manager.catalog import Manager
+from controller_manager.catalog import ControllerManager
 from controller_manager.garbage_collector.graph import ORPHAN
 from kubeclient.events import EventRecorder
-from kubeclient.executor import MAX_ACTIONS, MAX_SLICE, Executor
-from kubeclient.informer import Informers
+from kubeclient.executor import MAX_ACTIONS, MAX_SLICE, PlanExecutor
+from kubeclient.informer import InformerFactory
 from kubeclient.plan import Action, Create, Delete, Plan
 from tests.manual_clock import ManualClock
 from tests.unit.controller_manager import test_garbage as garbage
@@ -40,15 +40,15 @@ class SlowApi(MemoryApi):
         await first_of(work, settle(500))
         return self._writes[self._answers :]
 
-    def executor(self) -> Executor:
+    def executor(self) -> PlanExecutor:
         client, clock = self.client(), ManualClock()
-        return Executor(client, Informers(client, clock), EventRecorder(client, "test", "", clock), clock)
+        return PlanExecutor(client, InformerFactory(client, clock), EventRecorder(client, "test", "", clock), clock)
 
-    def manager(self, name: str) -> Manager:
+    def manager(self, name: str) -> ControllerManager:
         flags = [f"--controllers={name}-controller", "--allocate-node-cidrs=true", "--cluster-cidr=10.244.0.0/16"]
         client = self.client()
         client.streams_lists = True
-        return Manager(options.flags().parse(flags), client, ManualClock(NOW))
+        return ControllerManager(options.flags().parse(flags), client, ManualClock(NOW))
 
 
 @pytest.mark.parametrize(

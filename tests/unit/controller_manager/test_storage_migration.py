@@ -9,7 +9,7 @@ from msgspec import convert
 from apimachinery.errors import StatusError
 from controller_manager.storage_version_migration import MIGRATIONS, Migration, StorageVersionMigrator
 from kubeclient.discovery import Resource
-from kubeclient.informer import Informers
+from kubeclient.informer import InformerFactory
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient, WatchEvent
 from tests.manual_clock import ManualClock
@@ -18,7 +18,7 @@ from tests.manual_clock import ManualClock
 def test_its_own_notes_do_not_end_the_pause_after_a_failure() -> None:
     """While a webhook is down for an object on the second page, each round writes two different ones."""
     client, clock, keys = RestClient(KubeConfig("http://memory")), ManualClock(), list[str]()
-    informers = Informers(client, clock)
+    informers = InformerFactory(client, clock)
     StorageVersionMigrator(informers, client, clock).watch(keys.append)
 
     def brings_a_round(kind: str, message: str, revision: str = "7") -> bool:
@@ -46,7 +46,7 @@ async def test_objects_of_a_version_that_is_switched_off_meanwhile_do_not_pass_f
         return httpx.Response(200, json={"metadata": meta, "items": [{"metadata": meta}]})
 
     client, clock = RestClient(KubeConfig("http://memory"), transport=httpx.MockTransport(answer)), ManualClock()
-    migrator = StorageVersionMigrator(Informers(client, clock), client, clock)
+    migrator = StorageVersionMigrator(InformerFactory(client, clock), client, clock)
     migration = convert({"metadata": meta, "status": {"resourceVersion": "7"}}, Migration)
     with pytest.raises(StatusError):
         await migrator._rewrite(migration, Resource("a.io", "v1", "dbs", "Db", False, ()))

@@ -7,11 +7,11 @@ import pytest
 from controller_manager.gateway import addresses
 from controller_manager.gateway.kinds import GROUP
 from controller_manager.ingress.routing import INGRESSES
-from controller_manager.load_balancer.assignment import Claims, Host, on_nodes
+from controller_manager.load_balancer.assignment import Host, PortOwners, on_nodes
 from controller_manager.views import Service, ServicePort, ServiceSpec, ServiceStatus
-from kubeclient.agreements.nginx import PREFIX
-from kubeclient.agreements.routes import SERVICE
-from kubeclient.views import BalancerAddress, LoadBalancerStatus, Meta
+from kubeclient.contracts.nginx import PREFIX
+from kubeclient.contracts.routes import SERVICE
+from kubeclient.views import LoadBalancerIngress, LoadBalancerStatus, Meta
 from tests.steps import Counted, lines_run
 from tests.unit.controller_manager import test_gateway as gateway
 from tests.unit.controller_manager import test_ingress as ingress
@@ -27,7 +27,7 @@ def ips(count: int) -> list[str]:
 
 
 def on_all_nodes(count: int) -> Service:
-    status = ServiceStatus(LoadBalancerStatus([BalancerAddress(one) for one in ips(count)]))
+    status = ServiceStatus(LoadBalancerStatus([LoadBalancerIngress(one) for one in ips(count)]))
     return Service(Meta(name="front"), ServiceSpec(ports=[ServicePort(port=80)]), status)
 
 
@@ -45,7 +45,7 @@ def new_balancers_with_external_addresses(count: int) -> Work:
 
 def a_new_port_on_all_nodes(count: int) -> Work:
     wish = Balanced().controller._wish(on_all_nodes(count))
-    return lambda: on_nodes(wish, [Host(one, one) for one in ips(count)], Claims())
+    return lambda: on_nodes(wish, [Host(one, one) for one in ips(count)], PortOwners())
 
 
 def ingresses_of_one_host_that_ask_another(count: int) -> Work:
@@ -78,7 +78,7 @@ def routes_with_grants(count: int) -> Work:
 
 def a_gateway_on_all_nodes(count: int) -> Work:
     state, present = gateway.Site().decide().gateways["x/front"], {"front": on_all_nodes(count)}
-    return lambda: addresses.assigned(state, [addresses.FrontService("front")], present)
+    return lambda: addresses.assigned(state, [addresses.GatewayService("front")], present)
 
 
 CASES = (

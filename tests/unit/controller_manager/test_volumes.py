@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from controller_manager.volumes.claims import EphemeralVolumeController, ExpandController, PersistentVolumeBinder
-from kubeclient.agreements.volumes import CLAIMS, CLASSES, VOLUMES
+from kubeclient.contracts.volumes import CLAIMS, CLASSES, VOLUMES
 from kubeclient.plan import Create
 from tests.unit.controller_manager.caches import THEN, Caches, actions, events, pod
 from tests.unit.controller_manager.world import PODS, World

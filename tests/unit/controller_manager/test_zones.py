@@ -2,12 +2,12 @@
 
 import pytest
 
-from controller_manager.node.zones import EXCLUDED, Evictions, Rates
+from controller_manager.node.eviction_rate import EXCLUDED, EvictionRates, ZoneEvictionLimiter
 
 
 def waits(ready: int, silent: int, others: int = 0, large: int = 50) -> list[float | None]:
     """The rate for the first three silent nodes, beside a zone with `others`, whose nodes are all ready."""
-    evictions = Evictions(Rates(large=large))
+    evictions = ZoneEvictionLimiter(EvictionRates(large=large))
     for number in range(others):
         evictions.observe(f"o{number}", {"topology.kubernetes.io/zone": "other"}, True, 0.0)
     for number in range(ready):
@@ -34,7 +34,7 @@ def test_the_pace(ready: int, silent: int, others: int, large: int, expected: li
 
 
 def test_who_waited_is_named_when_a_node_comes_back() -> None:
-    evictions = Evictions(Rates())
+    evictions = ZoneEvictionLimiter(EvictionRates())
     for name in "abc":
         evictions.observe(name, {}, False, 0.0)
     evictions.observe("master", {EXCLUDED: ""}, True, 0.0)
@@ -47,7 +47,7 @@ def test_who_waited_is_named_when_a_node_comes_back() -> None:
 
 
 def test_a_node_that_is_excluded_later_no_longer_counts() -> None:
-    evictions = Evictions(Rates())
+    evictions = ZoneEvictionLimiter(EvictionRates())
     for name in ("master", "worker"):
         evictions.observe(name, {}, True, 0.0)
     evictions.observe("master", {EXCLUDED: ""}, True, 1.0)

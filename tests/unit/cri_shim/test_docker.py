@@ -14,15 +14,15 @@ import pytest
 
 from component_base.rpc import Code, RpcError
 from cri_shim.cgroups import CgroupReader
-from cri_shim.core import Core
+from cri_shim.core import ShimContext
 from cri_shim.docker import output, translation
-from cri_shim.docker.commands import FIRST_LOOK_SECONDS, KILLED, CommandOutput, DockerCommands
-from cri_shim.docker.containers import MOST_ACCOUNTS, DockerContainers
+from cri_shim.docker.containers import MAX_CACHED_IMAGES, DockerContainers
 from cri_shim.docker.docker_records import OWNER_LABEL, DockerRecords
 from cri_shim.docker.engine_api import Docker
-from cri_shim.docker.errands import check_docker
+from cri_shim.docker.exec_attach import FIRST_POLL_SECONDS, KILLED, CommandOutput, DockerCommands
 from cri_shim.docker.images import DockerImages, image_info, pull_failure
-from cri_shim.docker.output import HEAD, MAX_PART, DockerOutput, Frames, TerminalParts, nanoseconds, stamped
+from cri_shim.docker.maintenance import check_docker
+from cri_shim.docker.output import HEAD, MAX_PART, DockerOutput, StreamDemuxer, TtyLogSplitter, nanoseconds, stamped
 from cri_shim.oci.oci_resources import HostTraits
 from cri_shim.oci.oci_spec import ContainerInputs, ResolvedUser, container_spec
 from cri_shim.records import ContainerRecord, SandboxRecord
@@ -107,12 +107,12 @@ def test_containers_join_the_namespaces_of_the_pause_container() -> None:
 
 def test_frames_arrive_in_any_pieces() -> None:
     data = struct.pack(">BxxxI", 1, 3) + b"out" + struct.pack(">BxxxI", 2, 3) + b"err"
-    frames = Frames()
+    frames = StreamDemuxer()
     assert [found for byte in data for found in frames.feed(bytes([byte]))] == [("stdout", b"out"), ("stderr", b"err")]
 
 
 def test_the_log_of_a_terminal_is_cut_where_docker_has_cut_it() -> None:
-    parts = TerminalParts()
+    parts = TtyLogSplitter()
     long = STAMP + b"x" * MAX_PART
     data = STAMP + b"one\r\n" + long + STAMP + b"rest\r\n" + STAMP + b"\n"
     pieces = [data[start : start + 1000] for start in range(0, len(data), 1000)]
@@ -217,7 +217,7 @@ class Execs:
 async def test_the_exit_code_of_a_command_is_the_one_after_its_end() -> None:
     docker, clock = Execs(), ManualClock()
     container = ContainerRecord(id="c", sandbox_id="s", config=b"", started_at=1)
-    commands = DockerCommands(cast(Core, SimpleNamespace(clock=clock)), cast(Docker, docker))
+    commands = DockerCommands(cast(ShimContext, SimpleNamespace(clock=clock)), cast(Docker, docker))
 
     def run() -> asyncio.Task[int]:
         return asyncio.create_task(commands.execute(container, ["false"], CommandChannels(), tty=False))
@@ -226,7 +226,7 @@ async def test_the_exit_code_of_a_command_is_the_one_after_its_end() -> None:
     await settled()
     assert not running.done(), "Docker does not know of the end yet"
     docker.state = {"Running": False, "ExitCode": 3}
-    clock.advance(FIRST_LOOK_SECONDS)
+    clock.advance(FIRST_POLL_SECONDS)
     assert await running == 3
     docker.state = {"Running": False, "ExitCode": None}
     with pytest.raises(RpcError, match="did not start 'false'"):
@@ -290,15 +290,17 @@ async def test_a_container_that_only_shows_its_files_is_found_again_after_a_kill
 
     docker = cast(Docker, SimpleNamespace(call=call, raw=raw))
     records = DockerRecords(docker, str(tmp_path))
-    containers = DockerContainers(cast(Core, None), docker, records, CgroupReader(HostTraits()), all_capabilities=True)
+    containers = DockerContainers(
+        cast(ShimContext, None), docker, records, CgroupReader(HostTraits()), all_capabilities=True
+    )
     image = image_info({"Id": "i", "Size": 1}, {}, "")
     assert await containers._accounts_of(image) == (None, None)
     assert [body["Labels"] for body in made] == [{OWNER_LABEL: str(tmp_path)}]
-    for number in range(2 * MOST_ACCOUNTS):
+    for number in range(2 * MAX_CACHED_IMAGES):
         await containers._accounts_of(image_info({"Id": f"other-{number}", "Size": 1}, {}, ""))
         await containers._accounts_of(image)
-    assert len(made) == 2 * MOST_ACCOUNTS + 1, "an image in use is not read again"
-    assert len(containers._accounts) == MOST_ACCOUNTS
+    assert len(made) == 2 * MAX_CACHED_IMAGES + 1, "an image in use is not read again"
+    assert len(containers._accounts) == MAX_CACHED_IMAGES
 
 
 async def test_records_that_cannot_be_written_are_an_error_that_callers_expect(tmp_path: Path) -> None:

@@ -12,7 +12,7 @@ import pytest
 from component_base.rpc import Code, RpcError
 from cri_shim.cgroups import CgroupReader
 from cri_shim.containers.containers import Containers
-from cri_shim.core import Core, Store
+from cri_shim.core import ShimContext, Store
 from cri_shim.docker.containers import DockerContainers
 from cri_shim.docker.docker_records import DockerRecords
 from cri_shim.docker.events import DockerEvents
@@ -48,7 +48,7 @@ class Engine:
 async def shim_with(record: ContainerRecord, docker: Any, folder: Path) -> tuple[Containers, DockerEvents]:
     records = DockerRecords(docker, str(folder))
     records.read()
-    core = Core(ShimSettings(root=str(folder), state=str(folder)), HostTraits(), Store(records), docker)
+    core = ShimContext(ShimSettings(root=str(folder), state=str(folder)), HostTraits(), Store(records), docker)
     core.store.containers[record.id] = record
     core.store.live_sandboxes.add(record.sandbox_id)
     backend = DockerContainers(core, docker, records, CgroupReader(HostTraits()), all_capabilities=True)

@@ -13,19 +13,19 @@ import pytest
 
 from component_base.rng import system_rng
 from component_base.rpc import Code, RpcError
-from cri_shim.containerd.commands import ContainerdCommands
-from cri_shim.containers.processes import Collected, Processes
+from cri_shim.containerd.exec_attach import ContainerdCommands
+from cri_shim.containers.processes import OutputBuffer, Processes
 from cri_shim.core import Store
-from cri_shim.docker.commands import DockerCommands
+from cri_shim.docker.exec_attach import DockerCommands
 from cri_shim.records import ContainerRecord
 from cri_shim.stdio.container_io import ContainerIO
 from cri_shim.stdio.fifos import ExecStreams
 from cri_shim.stdio.log_file import log_line
 from cri_shim.streaming.channels import (
     CommandChannels,
-    WantedChannels,
+    RequestedStreams,
 )
-from cri_shim.streaming.server import Ticket
+from cri_shim.streaming.server import StreamRequest
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.manual_clock import ManualClock
 from tests.waiting import until
@@ -37,8 +37,8 @@ async def test_early_output_waits_until_the_client_listens(tmp_path: Path, monke
     log, config = tmp_path / "pod" / "0.log", cri.ContainerConfig(stdin_once=True, log_path="0.log").SerializeToString()
     record = ContainerRecord(id="c", sandbox_id="s", config=config, log_path=str(log), started_at=1)
     core: Any = SimpleNamespace(store=SimpleNamespace(container=lambda _: record))
-    heard, spoken = Collected(), asyncio.Event()
-    ticket = Ticket("attach", "c", WantedChannels(True, True, False, False))
+    heard, spoken = OutputBuffer(), asyncio.Event()
+    ticket = StreamRequest("attach", "c", RequestedStreams(True, True, False, False))
     attach = asyncio.ensure_future(
         Processes(core, core).attach(ticket, CommandChannels(stdout=heard.write, spoken=spoken))
     )

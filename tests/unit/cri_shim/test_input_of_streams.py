@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from cri_shim.streaming.channels import STDIN, WantedChannels, websocket_channels
+from cri_shim.streaming.channels import STDIN, RequestedStreams, websocket_channels
 from serving.streaming.spdy_client import ClientConnection
 from serving.streaming.spdy_session import SpdySession
 
@@ -50,7 +50,7 @@ async def test_none_of_it_is_lost_over_spdy(resets: bool) -> None:
 async def test_none_of_it_is_lost_over_websocket() -> None:
     messages = one_by_one(*((STDIN, part) for part in PARTS))
     pipe: Any = SimpleNamespace(subprotocol="v5.channel.k8s.io", receive_on=messages)
-    channels = await websocket_channels(pipe, WantedChannels(True, False, False, False), "v5.channel.k8s.io")
+    channels = await websocket_channels(pipe, RequestedStreams(True, False, False, False), "v5.channel.k8s.io")
     await asyncio.gather(*channels.tasks)
     assert channels.stdin is not None
     assert await all_of(channels.stdin) == PARTS

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from cri_shim.leftovers import remove_leftovers
+from cri_shim.orphan_cleanup import remove_leftovers
 from cri_shim.settings import ShimSettings
 
 

@@ -19,11 +19,11 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from component_base.rpc import Code, RpcError
 from cri_shim import __main__
 from cri_shim.cgroups import CgroupReader, CgroupUsage
-from cri_shim.containerd import assembly
+from cri_shim.containerd import factory
 from cri_shim.containerd.containers import ContainerdContainers
 from cri_shim.containerd.events import LATE_EVENT_SECONDS, ContainerdEvents
 from cri_shim.containers.containers import Containers
-from cri_shim.core import UNKNOWN_EXIT, Core, EventFeed, Store
+from cri_shim.core import UNKNOWN_EXIT, EventBroadcaster, ShimContext, Store
 from cri_shim.docker.containers import DockerContainers
 from cri_shim.docker.docker_records import DockerRecords
 from cri_shim.docker.events import DockerEvents
@@ -57,7 +57,7 @@ def events_of(record: ContainerRecord, clock: ManualClock) -> ContainerdEvents:
     store = Store(containerd)
     store.containers[record.id] = record
     unused: Any = None
-    core = Core(unused, unused, store, unused, clock=clock)
+    core = ShimContext(unused, unused, store, unused, clock=clock)
     return ContainerdEvents(core, containerd, unused, containerd)
 
 
@@ -203,11 +203,11 @@ def two_with_logs(folder: Path) -> list[ContainerRecord]:
     ]
 
 
-def core_of(folder: Path, store: Store) -> Core:
+def core_of(folder: Path, store: Store) -> ShimContext:
     clock = ManualClock()
     settings = ShimSettings(root=str(folder / "root"), state=str(folder / "state"))
-    parts = SimpleNamespace(store=store, clock=clock, feed=EventFeed(), now_ns=lambda: 1, settings=settings)
-    return cast(Core, parts)
+    parts = SimpleNamespace(store=store, clock=clock, feed=EventBroadcaster(), now_ns=lambda: 1, settings=settings)
+    return cast(ShimContext, parts)
 
 
 async def test_a_log_that_cannot_be_opened_keeps_no_other_container_from_being_followed(
@@ -282,7 +282,7 @@ async def test_the_shim_ends_when_it_can_follow_its_containers_no_more(
     events = SimpleNamespace(follow=follow, connected=asyncio.Event())
     core = core_of(tmp_path, Store(cast(Any, None)))
     opened = SimpleNamespace(core=core, events=events)
-    monkeypatch.setattr(assembly, "open_containerd", lambda *_: asyncio.sleep(0, opened))
+    monkeypatch.setattr(factory, "open_containerd", lambda *_: asyncio.sleep(0, opened))
     values = __main__.parse_flags([f"--listen=unix://{tmp_path}/cri.sock"])
     async with asyncio.timeout(10):
         with pytest.raises(RuntimeError, match="a mistake"):

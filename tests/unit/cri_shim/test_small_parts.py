@@ -332,9 +332,9 @@ def test_container_filters() -> None:
     items = [views.container_item(record(id="abc1")), views.container_item(record(id="def2", started_at=5))]
     by_id = cri.ContainerFilter(id="abc")
     running = cri.ContainerFilter(state=cri.ContainerStateValue(state=cri.CONTAINER_RUNNING))
-    assert [item.id for item in items if views.is_chosen(item, by_id)] == ["abc1"]
-    assert [item.id for item in items if views.is_chosen(item, running)] == ["def2"]
-    assert not any(views.is_chosen(item, cri.ContainerFilter(label_selector={"app": "y"})) for item in items)
+    assert [item.id for item in items if views.matches_filter(item, by_id)] == ["abc1"]
+    assert [item.id for item in items if views.matches_filter(item, running)] == ["def2"]
+    assert not any(views.matches_filter(item, cri.ContainerFilter(label_selector={"app": "y"})) for item in items)
 
 
 def test_network_counters() -> None:

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from cri_shim.containerd.sandboxes import kernel_settings, own_namespaces, pins
-from cri_shim.containers.devices import edits_for
+from cri_shim.containerd.sandboxes import namespaces_to_pin, pin_paths, sysctl_files
+from cri_shim.containers.devices import cdi_edits
 from cri_shim.oci import apparmor_profile
 from cri_shim.oci.oci_resources import HostTraits, cgroups_path, linux_resources, oom_score_adj
 from cri_shim.oci.oci_security import ALL_CAPABILITIES
@@ -322,10 +322,10 @@ def test_a_sandbox_runs_pause_and_nothing_else() -> None:
 def test_without_a_pause_container_a_pods_namespaces_are_files() -> None:
     pod = pod_config()
     options = pod.linux.security_context.namespace_options
-    assert own_namespaces(pod) == (), "a shared process namespace ends with its first process: pause"
+    assert namespaces_to_pin(pod) == (), "a shared process namespace ends with its first process: pause"
     options.pid = cri.CONTAINER
-    assert own_namespaces(pod) == ("net", "uts", "ipc")
-    pinned = pins(ShimSettings(state="/run/shim"), "s1", own_namespaces(pod))
+    assert namespaces_to_pin(pod) == ("net", "uts", "ipc")
+    pinned = pin_paths(ShimSettings(state="/run/shim"), "s1", namespaces_to_pin(pod))
     config = cri.ContainerConfig()
     config.linux.security_context.namespace_options.pid = cri.CONTAINER
     sandbox = SandboxRecord(id="s1", config=b"", pinned=pinned, netns="/run/netns/n1")
@@ -342,19 +342,19 @@ def test_without_a_pause_container_a_pods_namespaces_are_files() -> None:
 def test_only_what_the_host_has_is_left_on_its_namespaces() -> None:
     pod = pod_config()
     pod.linux.security_context.namespace_options.CopyFrom(cri.NamespaceOption(network=cri.NODE, pid=cri.NODE))
-    assert own_namespaces(pod) == ("ipc",)
+    assert namespaces_to_pin(pod) == ("ipc",)
     pod.linux.security_context.namespace_options.ipc = cri.NODE
-    assert own_namespaces(pod) == (), "nothing to pin"
+    assert namespaces_to_pin(pod) == (), "nothing to pin"
 
 
 def test_sysctls_never_change_the_host() -> None:
     everything = ("net", "uts", "ipc")
     given = {"net.core.somaxconn": "1", "kernel/shmmax": "2", "fs.mqueue.msg_max": "3"}
     wanted = {"net/core/somaxconn": "1", "kernel/shmmax": "2", "fs/mqueue/msg_max": "3"}
-    assert kernel_settings(given, everything) == wanted
+    assert sysctl_files(given, everything) == wanted
     for name, kinds in (("vm.swappiness", everything), ("net.core.somaxconn", ("ipc",)), ("kernel.sem", ("net",))):
         with pytest.raises(ValueError, match="not in a separate kernel namespace"):
-            kernel_settings({name: "1"}, kinds)
+            sysctl_files({name: "1"}, kinds)
 
 
 def test_a_sandbox_on_the_hosts_network_has_no_name_of_its_own() -> None:
@@ -409,7 +409,7 @@ def test_a_pod_with_users_of_its_own() -> None:
     options.pid = cri.CONTAINER
     for ids in (options.userns_options.uids, options.userns_options.gids):
         ids.add(host_id=131072, length=65536)
-    assert own_namespaces(pod) == ("net", "uts", "ipc", "user")
+    assert namespaces_to_pin(pod) == ("net", "uts", "ipc", "user")
     sandbox = sandbox_spec("s1", pod, "/run/n1", able, no_profile, "/run/u1")
     assert namespaces(sandbox)["user"] == "/run/u1"
     assert sandbox["linux"]["sysctl"]["net.ipv4.ping_group_range"] == "0 65535"
@@ -451,7 +451,7 @@ def test_devices_that_drivers_describe(tmp_path: Path) -> None:
     text = json.dumps({"cdiVersion": "0.3.0", "kind": "x.dev/gpu", "containerEdits": general, "devices": [one, other]})
     (tmp_path / "x.json").write_text(text)
     (tmp_path / "broken.json").write_text("{")
-    spec = spec_of(cri.ContainerConfig(), device_edits=edits_for(["x.dev/gpu=x0", "x.dev/gpu=x1"], [tmp_path]))
+    spec = spec_of(cri.ContainerConfig(), device_edits=cdi_edits(["x.dev/gpu=x0", "x.dev/gpu=x1"], [tmp_path]))
     assert {"ALL=1", "ONE=2", "PATH=/x"} <= set(spec["process"]["env"])
     assert sum(line.startswith("PATH=") for line in spec["process"]["env"]) == 1
     assert spec["process"]["user"]["additionalGids"] == [44]
@@ -461,17 +461,17 @@ def test_devices_that_drivers_describe(tmp_path: Path) -> None:
     assert spec["linux"]["resources"]["devices"][-1] == rule
     assert spec["hooks"] == {"createContainer": [{"path": "/bin/x", "args": ["x"]}]}
     with pytest.raises(ValueError, match=r"unresolvable CDI devices x\.dev/gpu=x2"):
-        edits_for(["x.dev/gpu=x2"], [tmp_path])
+        cdi_edits(["x.dev/gpu=x2"], [tmp_path])
     half = {"name": "x0", "containerEdits": {"mounts": [{"containerPath": "/x"}]}}
     (tmp_path / "half.json").write_text(json.dumps({"kind": "half.dev/gpu", "devices": [half]}))
     with pytest.raises(ValueError, match="unresolvable"):
-        edits_for(["half.dev/gpu=x0"], [tmp_path])
+        cdi_edits(["half.dev/gpu=x0"], [tmp_path])
     (tmp_path / "again.json").write_text(text)
     with pytest.raises(ValueError, match="unresolvable"):
-        edits_for(["x.dev/gpu=x0"], [tmp_path])
+        cdi_edits(["x.dev/gpu=x0"], [tmp_path])
 
 
 def test_a_half_written_file_does_not_hide_the_devices_of_other_drivers(tmp_path: Path) -> None:
     (tmp_path / "good.yaml").write_text("kind: x.dev/gpu\ndevices: [{name: x0, containerEdits: {env: [A=1]}}]")
     (tmp_path / "half.yaml").write_text("kind: y.dev/gpu\ndevices: [{name: ")
-    assert edits_for(["x.dev/gpu=x0"], [tmp_path])[-1]["env"] == ["A=1"]
+    assert cdi_edits(["x.dev/gpu=x0"], [tmp_path])[-1]["env"] == ["A=1"]

@@ -17,16 +17,16 @@ from websockets.asyncio.client import connect
 from websockets.typing import Subprotocol
 
 from component_base.task_groups import side_tasks
-from cri_shim.core import BACKLOG, EventFeed
+from cri_shim.core import BACKLOG, EventBroadcaster
 from cri_shim.streaming.channels import (
     STDOUT,
     CommandChannels,
-    WantedChannels,
+    RequestedStreams,
     put_resize,
     spdy_channels,
     status_bytes,
 )
-from cri_shim.streaming.server import TOKEN_LIFETIME, StreamingServer, Ticket
+from cri_shim.streaming.server import TOKEN_LIFETIME, StreamingServer, StreamRequest
 from serving.streaming.pipes import ConnectionPipe
 from serving.streaming.port_forward import serve_spdy
 from serving.streaming.spdy import (
@@ -133,7 +133,7 @@ async def test_a_commands_channels_over_spdy() -> None:
     async with asyncio.TaskGroup() as group:
         reading = [group.create_task(each.run()) for each in (client, server)]
         streams = {kind: await client.open({"streamType": kind}) for kind in ("error", "stdin", "stdout", "resize")}
-        channels = await spdy_channels(server, WantedChannels(True, True, False, True), "v4.channel.k8s.io")
+        channels = await spdy_channels(server, RequestedStreams(True, True, False, True), "v4.channel.k8s.io")
         assert await streams["error"].read() == b"{", "or kubectl takes a lost connection for exit code 0"
         await streams["stdin"].write(b"typed")
         await streams["stdin"].finish()
@@ -285,10 +285,10 @@ def test_sizes_are_checked_and_the_newest_kept() -> None:
 
 
 class NoBackend:
-    async def exec(self, ticket: Ticket, channels: CommandChannels) -> int:
+    async def exec(self, ticket: StreamRequest, channels: CommandChannels) -> int:
         raise AssertionError
 
-    async def attach(self, ticket: Ticket, channels: CommandChannels) -> int:
+    async def attach(self, ticket: StreamRequest, channels: CommandChannels) -> int:
         raise AssertionError
 
     async def connect(self, sandbox_id: str, port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
@@ -308,7 +308,7 @@ async def test_tokens_are_for_one_use_one_kind_and_one_minute() -> None:
     clock = ManualClock()
     server = StreamingServer(NoBackend(), clock)
     base = await server.start("127.0.0.1", 0)
-    wanted = WantedChannels(False, True, False, False)
+    wanted = RequestedStreams(False, True, False, False)
     assert b" 404 " in await ask(f"{base}/exec/guess")
     url = server.issue("exec", "c", wanted, ["true"])
     assert b" 404 " in await ask(url.replace("/exec/", "/attach/"))
@@ -325,7 +325,7 @@ async def test_tokens_are_for_one_use_one_kind_and_one_minute() -> None:
 
 
 class Brief(NoBackend):
-    async def exec(self, ticket: Ticket, channels: CommandChannels) -> int:
+    async def exec(self, ticket: StreamRequest, channels: CommandChannels) -> int:
         assert channels.stdout is not None
         await channels.stdout(b"x" * 100_000)
         return 3
@@ -351,7 +351,7 @@ async def channels(url: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter
 async def test_long_output_reaches_clients_that_take_no_message_over_64_kib() -> None:
     server = StreamingServer(Brief(), ManualClock())
     await server.start("127.0.0.1", 0)
-    url = server.issue("exec", "c", WantedChannels(False, True, False, False), ["cat", "orders.csv"])
+    url = server.issue("exec", "c", RequestedStreams(False, True, False, False), ["cat", "orders.csv"])
     version, received = Subprotocol("v4.channel.k8s.io"), bytearray()
     async with connect(url.replace("http", "ws", 1), subprotocols=[version], max_size=64 << 10) as client:
         async for message in client:
@@ -365,7 +365,7 @@ async def test_a_forwarded_port_that_the_pod_has_closed_ends_the_session() -> No
     server = StreamingServer(Brief(), ManualClock())
     await server.start("127.0.0.1", 0)
     reader, writer = await channels(
-        server.issue("portforward", "c", WantedChannels(False, False, False, False), ports=[80])
+        server.issue("portforward", "c", RequestedStreams(False, False, False, False), ports=[80])
     )
     writer.write(b"\x82\x84" + bytes(4) + b"\0hi\n")
     assert (await reader.read()).endswith(b"\0hi\n\x88\x02\x03\xe8")
@@ -385,7 +385,7 @@ def test_a_forwarded_port_that_was_reset_leaves_the_others() -> None:
     async def forward() -> None:
         server = StreamingServer(Two(), ManualClock())
         await server.start("127.0.0.1", 0)
-        wanted = WantedChannels(False, False, False, False)
+        wanted = RequestedStreams(False, False, False, False)
         reader, writer = await channels(server.issue("portforward", "c", wanted, ports=[1, 2]))
         await reader.readuntil(b"\x03\x02\0")
         writers[0].transport.abort()
@@ -406,7 +406,7 @@ def test_a_command_that_always_has_more_to_say_ends_with_its_client(
     ended = []
 
     class Endless(NoBackend):
-        async def exec(self, ticket: Ticket, channels: CommandChannels) -> int:
+        async def exec(self, ticket: StreamRequest, channels: CommandChannels) -> int:
             assert channels.stdout is not None
             try:
                 while True:
@@ -418,7 +418,7 @@ def test_a_command_that_always_has_more_to_say_ends_with_its_client(
     async def leave() -> None:
         server = StreamingServer(Endless(), ManualClock())
         await server.start("127.0.0.1", 0)
-        url = server.issue("exec", "c", WantedChannels(False, True, False, False), ["yes"])
+        url = server.issue("exec", "c", RequestedStreams(False, True, False, False), ["yes"])
         if protocol == "websocket":
             reader, writer = await channels(url)
             await reader.readuntil(b"y\n")
@@ -445,7 +445,7 @@ async def test_a_client_that_is_still_sending_learns_how_its_command_ended() -> 
     server = StreamingServer(Brief(), ManualClock())
     await server.start("127.0.0.1", 0)
     reader, writer = await channels(
-        server.issue("exec", "c", WantedChannels(True, True, False, False), ["head", "-c", "1"])
+        server.issue("exec", "c", RequestedStreams(True, True, False, False), ["head", "-c", "1"])
     )
     typed = b"\x82\xff" + (100_001).to_bytes(8, "big") + bytes(4) + b"\0" + b"y" * 100_000
     for _ in range(50):
@@ -461,7 +461,7 @@ async def test_a_client_that_is_still_sending_learns_how_its_command_ended() -> 
 
 
 async def test_slow_listeners_of_events_are_cut_off() -> None:
-    feed = EventFeed()
+    feed = EventBroadcaster()
     seen: list[str] = []
 
     async def listen() -> None:

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from component_base import mounting
-from cri_shim.containerd.image_mounts import unsynced
+from cri_shim.containerd.image_mounts import volatile_mounts
 from cri_shim.oci.oci_resources import HostTraits
 from skiff_pb.containerd.containerd_pb2 import Mount
 
@@ -21,10 +21,10 @@ def test_only_overlays_that_are_written_to_get_the_option() -> None:
         Mount(type="overlay", options=["lowerdir=/a:/b"]),
         Mount(type="bind", source="/s", options=["rw", "rbind"]),
     ]
-    first, *rest = unsynced([written, *others], ABLE)
+    first, *rest = volatile_mounts([written, *others], ABLE)
     assert list(first.options) == [*written.options, "volatile"]
     assert rest == others
-    assert unsynced([written], HostTraits()) == [written]
+    assert volatile_mounts([written], HostTraits()) == [written]
 
 
 @pytest.mark.root
@@ -35,6 +35,6 @@ def test_a_layer_can_be_mounted_again(tmp_path: Path) -> None:
     root = str(tmp_path / "root")
     options = [f"{option}dir={tmp_path / option}" for option in ("lower", "upper", "work")]
     for _ in range(2):
-        (layer,) = unsynced([Mount(type="overlay", source="overlay", options=options)], ABLE)
+        (layer,) = volatile_mounts([Mount(type="overlay", source="overlay", options=options)], ABLE)
         mounting.mount(layer.source, root, layer.type, 0, ",".join(layer.options))
         mounting.unmount(root)

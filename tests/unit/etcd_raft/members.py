@@ -7,11 +7,11 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from component_base.rng import seeded
+from etcd_raft.interfaces import AppliedEntry, Member
 from etcd_raft.member.node import NodeOptions, RaftNode
 from etcd_raft.member.replica import Replica
 from etcd_raft.member.snapshotting import SnapshotPolicy
 from etcd_raft.member.storage import Storage
-from etcd_raft.ports import AppliedEntry, Member
 from etcd_raft.raft.core import RaftConfig
 from etcd_raft.raft.messages import Message, Ready
 from etcd_raft.wal.records import Identity

@@ -9,9 +9,9 @@ import pytest
 
 from etcd_raft.__main__ import main
 from etcd_raft.backup.bolt import PAGE, DatabaseError, Reader, Writer
-from etcd_raft.backup.contents import Image, load
+from etcd_raft.backup.contents import DatabaseImage, load
+from etcd_raft.interfaces import AppliedEntry
 from etcd_raft.member.storage import Storage
-from etcd_raft.ports import AppliedEntry
 from etcd_raft.store import requests
 from etcd_raft.store.machine import StoreMachine
 from etcd_raft.store.mvcc.hashing import hash_steps
@@ -81,7 +81,7 @@ class Store:
 
 
 def saved(machine: StoreMachine) -> bytes:
-    image = Image(machine)
+    image = DatabaseImage(machine)
     for _ in image.prepare():
         pass
     data = b"".join(image.chunks())
@@ -129,7 +129,7 @@ def test_the_state_comes_back_whole(compacted: int) -> None:
 def test_writes_and_compaction_meanwhile_are_not_in_it() -> None:
     store = filled()
     store.compact(20)
-    image = Image(store.machine)
+    image = DatabaseImage(store.machine)
     revision, records = store.machine.space.revision, store.machine.space.records(b"", b"")
     for number in range(50):
         store.put(b"k%02d" % number, b"later")
@@ -155,7 +155,7 @@ def test_a_raised_revision_is_compacted_and_goes_on(compacted: int) -> None:
     revision, records = bumped.machine.space.revision, bumped.machine.space.records(b"", b"")
     if compacted:
         bumped.compact(compacted)
-    bumped.do(requests.entry(requests.Raise(revision + 1000)))
+    bumped.do(requests.entry(requests.BumpRevision(revision + 1000)))
     space = bumped.machine.space
     assert (space.revision, space.compacted) == (revision + 1000, revision + 1000)
     assert space.records(b"", b"") == records
@@ -171,7 +171,7 @@ def test_a_raised_revision_is_compacted_and_goes_on(compacted: int) -> None:
     assert through_the_log.space.revision == revision + 1001
     bumped.compact(revision + 1001)
     assert bumped.machine.space.at(b"k00", revision + 1001) is not None
-    bumped.do(requests.entry(requests.Raise(1, 500)))
+    bumped.do(requests.entry(requests.BumpRevision(1, 500)))
     assert space.revision == revision + 1501, "also if the clock is behind"
 
 

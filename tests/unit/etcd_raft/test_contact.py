@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 
-from etcd_raft.member.contact import Contact
+from etcd_raft.member.failure_detector import FailureDetector
 from etcd_raft.raft.core import RaftConfig
 from etcd_raft.raft.membership import Configuration
 from etcd_raft.raft.messages import Message, MessageType, SnapshotMeta
@@ -24,7 +24,7 @@ class Network:
 def test_a_member_that_joined_a_running_cluster_notices_that_it_is_alone() -> None:
     network = Network()
     member = RawNode(RaftConfig(3), random.Random(1), SnapshotMeta(1, 1, Configuration()))
-    contact = Contact(member, network)
+    contact = FailureDetector(member, network)
     contact.tick()
     member.configuration = Configuration(frozenset({1, 2, 3}))  # as the leader's log says
     member.step(Message(MessageType.HEARTBEAT, 3, 1, 1))

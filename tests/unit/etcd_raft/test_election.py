@@ -225,5 +225,5 @@ def test_a_broken_connection_to_a_leader_that_lives_deposes_nobody() -> None:
     net.tick(30)
     assert (net.leader(), net.nodes[1].term) == (1, term)
     assert net.nodes[2].leader == 1
-    net.nodes[2].lose_sight_of(3)
+    net.nodes[2].on_peer_disconnected(3)
     assert net.nodes[2].leader == 1

@@ -6,7 +6,7 @@ import errno
 
 import pytest
 
-from etcd_raft.ports import EtcdError
+from etcd_raft.interfaces import EtcdError
 from etcd_raft.raft.core import HANDLERS
 from etcd_raft.raft.messages import Message, MessageType, Role
 from tests.unit.etcd_raft.members import Crew

@@ -6,9 +6,9 @@ etcd 13766, 14370, 15271, 17529, 17780, 18089, 19179, 20221 and PySyncObj 202.
 from __future__ import annotations
 
 from component_base.rng import seeded
+from etcd_raft.interfaces import AppliedEntry, Member
 from etcd_raft.member.replica import Replica
 from etcd_raft.member.storage import Storage
-from etcd_raft.ports import AppliedEntry, Member
 from etcd_raft.raft.core import RaftConfig
 from etcd_raft.raft.messages import Message, MessageType
 from etcd_raft.store import requests

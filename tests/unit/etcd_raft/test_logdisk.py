@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from etcd_raft.member.logdisk import DiskPace
+from etcd_raft.member.wal_writer import DiskLatencyTracker
 
 
-def write(pace: DiskPace, count: int, in_loop: float, in_thread: float) -> int:
+def write(pace: DiskLatencyTracker, count: int, in_loop: float, in_thread: float) -> int:
     """For this many writes of this duration, how many of them the event loop did itself."""
     made = 0
     for _ in range(count):
@@ -16,25 +16,25 @@ def write(pace: DiskPace, count: int, in_loop: float, in_thread: float) -> int:
 
 
 def test_a_quick_disk_is_found_out_although_threads_wait_for_the_interpreter() -> None:
-    pace = DiskPace()
+    pace = DiskLatencyTracker()
     write(pace, 100, in_loop=0.0005, in_thread=0.012)
     assert write(pace, 100, in_loop=0.0005, in_thread=0.012) == 100
 
 
 def test_a_slow_disk_is_waited_for_once_in_a_while_only() -> None:
-    pace = DiskPace()
+    pace = DiskLatencyTracker()
     write(pace, 100, in_loop=0.012, in_thread=0.012)
     assert write(pace, 170, in_loop=0.012, in_thread=0.012) == 10
 
 
 def test_a_very_slow_disk_is_left_to_the_thread() -> None:
-    pace = DiskPace()
+    pace = DiskLatencyTracker()
     write(pace, 100, in_loop=0.1, in_thread=0.1)
     assert write(pace, 1000, in_loop=0.1, in_thread=0.1) == 0
 
 
 def test_after_a_stall_the_loop_soon_writes_again() -> None:
-    pace = DiskPace()
+    pace = DiskLatencyTracker()
     write(pace, 100, in_loop=0.0005, in_thread=0.001)
     pace.took(0.2, True)
     assert not pace.is_quick

@@ -8,9 +8,9 @@ from collections.abc import Sequence
 
 import pytest
 
-from component_base.http2.host import Http2Host
+from component_base.http2.host import GrpcServer
 from etcd_raft.front.monitoring import HEALTHY, UNHEALTHY, Monitoring
-from etcd_raft.ports import unavailable
+from etcd_raft.interfaces import unavailable
 from etcd_raft.store.machine import StoreMachine
 from tests.unit.etcd_raft.server.single_node import SingleNode
 
@@ -44,12 +44,12 @@ def source() -> Source:
     return Source(StoreMachine())
 
 
-async def served(source: Source, alarms: Sequence[str] = ()) -> tuple[Http2Host, int]:
+async def served(source: Source, alarms: Sequence[str] = ()) -> tuple[GrpcServer, int]:
     return await hosted(Monitoring(source, lambda: b"metric 1\n", lambda: alarms))
 
 
-async def hosted(monitoring: Monitoring) -> tuple[Http2Host, int]:
-    host = Http2Host([], plain=monitoring.answer)
+async def hosted(monitoring: Monitoring) -> tuple[GrpcServer, int]:
+    host = GrpcServer([], plain=monitoring.answer)
     port = host.add_listener("127.0.0.1:0")
     await host.start()
     return host, port

@@ -10,11 +10,11 @@ from functools import partial
 
 import pytest
 
+from etcd_raft.interfaces import EtcdError
 from etcd_raft.member.batches import entries_of
-from etcd_raft.member.logdisk import StoppedError
 from etcd_raft.member.node import RaftNode
 from etcd_raft.member.snapshotting import SnapshotPolicy
-from etcd_raft.ports import EtcdError
+from etcd_raft.member.wal_writer import StoppedError
 from etcd_raft.raft.messages import LogEntry, Message, MessageType
 from tests.unit.etcd_raft.members import Crew, Wire
 

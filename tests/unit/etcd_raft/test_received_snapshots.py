@@ -13,9 +13,9 @@ from etcd_raft.raft.messages import Message, MessageType
 from etcd_raft.store.machine import StoreMachine
 from etcd_raft.store.mvcc.keyspace import Keyspace
 from etcd_raft.store.mvcc.record import KeyRecord
-from etcd_raft.store.mvcc.shelving import Recent
+from etcd_raft.store.mvcc.shelving import RecentRecords
 from etcd_raft.store.mvcc.sorting import sorted_in_steps
-from etcd_raft.store.shelf import DiskShelf
+from etcd_raft.store.spill_files import SpillFiles
 from tests.unit.etcd_raft.members import Crew
 from tests.unit.etcd_raft.mvcc.store_client import StoreClient
 from tests.waiting import until
@@ -63,9 +63,9 @@ async def give_snapshot(crew: Crew, member: int) -> None:
 
 
 async def test_another_thread_frees_the_files_of_the_old_state(tmp_path: Path) -> None:
-    client, shelf = StoreClient(), DiskShelf(tmp_path)
+    client, shelf = StoreClient(), SpillFiles(tmp_path)
     client.put(b"old", b"value")
-    machine = StoreMachine(lambda: Recent(shelf))
+    machine = StoreMachine(lambda: RecentRecords(shelf))
     machine.restore(client.store.snapshot())
     freed_by = []
     weakref.finalize(next(iter(shelf._maps)), lambda: freed_by.append(threading.current_thread()))

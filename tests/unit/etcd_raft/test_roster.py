@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from etcd_raft.interfaces import EtcdError, Member
 from etcd_raft.member import changes
-from etcd_raft.member.roster import MemberWords, Roster, cluster_id, encode_words, member_id
+from etcd_raft.member.roster import ConfChangeContext, MemberRoster, cluster_id, encode_context, member_id
 from etcd_raft.member.snapshotting import SnapshotPolicy
-from etcd_raft.ports import EtcdError, Member
 from etcd_raft.raft.membership import Change, ChangeKind, MembershipError
 
 
@@ -16,12 +16,12 @@ def member(number: int, name: str = "started", is_learner: bool = False) -> Memb
 
 
 def change(kind: ChangeKind, number: int, *urls: str) -> Change:
-    return Change(kind, number, encode_words(MemberWords(1, 1, "", urls)))
+    return Change(kind, number, encode_context(ConfChangeContext(1, 1, "", urls)))
 
 
 @pytest.fixture
-def roster() -> Roster:
-    return Roster({1: member(1), 2: member(2), 3: member(3, is_learner=True)}, removed=[9])
+def roster() -> MemberRoster:
+    return MemberRoster({1: member(1), 2: member(2), 3: member(3, is_learner=True)}, removed=[9])
 
 
 @pytest.mark.parametrize(
@@ -38,7 +38,7 @@ def roster() -> Roster:
         (change(ChangeKind.UPDATE, 4, "http://new:1"), "etcdserver: member not found"),
     ],
 )
-def test_contradictions_are_refused_in_etcds_words(roster: Roster, wanted: Change, words: str) -> None:
+def test_contradictions_are_refused_in_etcds_words(roster: MemberRoster, wanted: Change, words: str) -> None:
     with pytest.raises(MembershipError, match=f"^{words}$"):
         roster.check(wanted)
 
@@ -52,14 +52,14 @@ def test_contradictions_are_refused_in_etcds_words(roster: Roster, wanted: Chang
         change(ChangeKind.UPDATE, 1, "http://m1:1", "http://m1:2"),
     ],
 )
-def test_sensible_changes_pass(roster: Roster, wanted: Change) -> None:
+def test_sensible_changes_pass(roster: MemberRoster, wanted: Change) -> None:
     roster.check(wanted)
 
 
-def test_changes_keep_what_they_do_not_mention(roster: Roster) -> None:
+def test_changes_keep_what_they_do_not_mention(roster: MemberRoster) -> None:
     roster.apply(change(ChangeKind.ADD_VOTER, 3))
     assert roster.get(3) == member(3)
-    roster.apply(Change(ChangeKind.UPDATE, 3, encode_words(MemberWords(0, 0, "named", (), ("http://c:1",)))))
+    roster.apply(Change(ChangeKind.UPDATE, 3, encode_context(ConfChangeContext(0, 0, "named", (), ("http://c:1",)))))
     found = roster.get(3)
     assert found is not None
     assert (found.name, found.peer_urls, found.client_urls) == ("named", ("http://m3:1",), ("http://c:1",))
@@ -68,8 +68,8 @@ def test_changes_keep_what_they_do_not_mention(roster: Roster) -> None:
     assert roster.get(3) is None, "ids are never used twice"
 
 
-def test_it_travels_in_snapshots(roster: Roster) -> None:
-    copy = Roster.decode(roster.encode())
+def test_it_travels_in_snapshots(roster: MemberRoster) -> None:
+    copy = MemberRoster.decode(roster.encode())
     assert copy.members() == roster.members()
     assert copy.removed == roster.removed
 

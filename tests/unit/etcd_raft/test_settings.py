@@ -11,10 +11,10 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from component_base import pki
 from component_base.http2.certificates import server_context
 from component_base.http2.pings import Keepalive
-from etcd_raft.founding import founders
+from etcd_raft.cluster_bootstrap import initial_members
 from etcd_raft.front import settings
-from etcd_raft.front.certificates import Admission
-from etcd_raft.store.compaction import Retention, Schedule
+from etcd_raft.front.certificates import CertificatePolicy
+from etcd_raft.store.compaction import CompactionSchedule, Retention
 from etcd_raft.transport.addresses import parse_url
 from tests.revocations import revocation_list
 
@@ -134,9 +134,9 @@ def test_founders_compute_the_same_ids_whatever_the_order() -> None:
     own = "--initial-advertise-peer-urls=http://localhost:1"
     one = settings.parse(["--name=a", own, "--initial-cluster=a=http://localhost:1,b=http://localhost:2"])
     two = settings.parse(["--name=a", own, "--initial-cluster=b=http://localhost:2,a=http://localhost:1"])
-    assert {m.name: m.id for m in founders(one)} == {m.name: m.id for m in founders(two)}
+    assert {m.name: m.id for m in initial_members(one)} == {m.name: m.id for m in initial_members(two)}
     other = settings.parse(["--name=a", own, "--initial-cluster=a=http://localhost:1", "--initial-cluster-token=x"])
-    assert founders(other)[0].id != founders(one)[0].id
+    assert initial_members(other)[0].id != initial_members(one)[0].id
 
 
 def test_addresses() -> None:
@@ -156,9 +156,9 @@ def test_keepalive_has_etcds_defaults_and_a_zero_means_grpcs() -> None:
 
 
 def test_retention_by_revisions_and_by_time() -> None:
-    by_revision = Retention(Schedule(revisions=100))
+    by_revision = Retention(CompactionSchedule(revisions=100))
     assert [by_revision.look(r) for r in (50, 150, 1000)] == [0, 50, 900]
-    hourly = Schedule(seconds=3600.0)
+    hourly = CompactionSchedule(seconds=3600.0)
     assert hourly.period == 360.0
     by_time = Retention(hourly)
     looks = [by_time.look(revision) for revision in range(100, 112)]
@@ -218,13 +218,13 @@ def test_names_that_certificates_must_have() -> None:
     authority = pki.CertificateAuthority.create("ca")
     pair = authority.issue("etcd-peer", usages=pki.Usage.SERVER, ips=["127.0.0.1"], dns=["*.etcd.example"])
     der = ssl.PEM_cert_to_DER_cert(pair.certificate.decode())
-    assert Admission().admits(None)
-    assert Admission("etcd-peer").admits(der)
-    assert not Admission("other").admits(der)
-    assert not Admission("etcd-peer").admits(None)
-    assert Admission(hosts=("x", "m1.etcd.example")).admits(der)
-    assert Admission(hosts=("127.0.0.1",)).admits(der)
-    assert not Admission(hosts=("etcd.example", "a.b.etcd.example")).admits(der)
+    assert CertificatePolicy().admits(None)
+    assert CertificatePolicy("etcd-peer").admits(der)
+    assert not CertificatePolicy("other").admits(der)
+    assert not CertificatePolicy("etcd-peer").admits(None)
+    assert CertificatePolicy(hosts=("x", "m1.etcd.example")).admits(der)
+    assert CertificatePolicy(hosts=("127.0.0.1",)).admits(der)
+    assert not CertificatePolicy(hosts=("etcd.example", "a.b.etcd.example")).admits(der)
 
 
 def test_a_revoked_certificate_is_turned_away(tmp_path: Path) -> None:

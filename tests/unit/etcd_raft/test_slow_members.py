@@ -9,8 +9,8 @@ from contextlib import contextmanager
 
 import pytest
 
+from etcd_raft.interfaces import EtcdError
 from etcd_raft.member.node import RaftNode
-from etcd_raft.ports import EtcdError
 from etcd_raft.raft.messages import Message, MessageType
 from tests.unit.etcd_raft.members import Crew
 

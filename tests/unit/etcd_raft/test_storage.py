@@ -7,8 +7,8 @@ from unittest.mock import patch
 
 import pytest
 
+from etcd_raft.interfaces import Member
 from etcd_raft.member.storage import Storage
-from etcd_raft.ports import Member
 from etcd_raft.raft.membership import Configuration
 from etcd_raft.raft.messages import HardState, LogEntry, Ready, SnapshotMeta
 from etcd_raft.wal.records import CorruptionError, Identity

@@ -10,9 +10,9 @@ import pytest
 
 from component_base.clock import SystemClock
 from component_base.http2.channel import Http2Channel
-from component_base.http2.host import Http2Host
+from component_base.http2.host import GrpcServer
 from component_base.rpc import RpcError, RpcService
-from etcd_raft.ports import Member
+from etcd_raft.interfaces import Member
 from etcd_raft.raft.membership import Configuration
 from etcd_raft.raft.messages import LogEntry, Message, MessageType, SnapshotMeta
 from etcd_raft.transport import wire
@@ -109,18 +109,18 @@ class Pair:
         self.transport = PeerTransport(CLUSTER, 1, None, self.from_files, SystemClock(), silence, lambda: elsewhere)
         self.transport.listener = self.sender
         self.port = 0
-        self.host: Http2Host | None = None
+        self.host: GrpcServer | None = None
         self.sending = PeerThread(self.transport)
 
     async def listen(self) -> None:
         services = [RpcService(PEER, PeerHandler(self.receiver, self.to_files, SystemClock()))]
-        self.host = Http2Host(services)
+        self.host = GrpcServer(services)
         self.port = self.host.add_listener(f"127.0.0.1:{self.port}")
         await self.host.start()
         self.back = PeerTransport(CLUSTER, 2, None, self.to_files, SystemClock())
         self.receiving = PeerThread(self.back)
         if self.has_threads:
-            self.transport.before_peers = lambda: self.sending.start(Http2Host([]), [])
+            self.transport.before_peers = lambda: self.sending.start(GrpcServer([]), [])
             self.receiving.start(self.host, services)
             await asyncio.sleep(0)  # the first host stops
 
@@ -295,7 +295,9 @@ async def test_promotions_reach_the_leader() -> None:
 async def test_the_kernel_is_asked_about_a_host_while_a_receipt_is_missing(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("etcd_raft.transport.receiving.RECEIPT_SECONDS", float("inf"))
     async with Pair(silence=600.0) as pair:
-        monkeypatch.setattr("etcd_raft.transport.outgoing.is_unheard", lambda one: one.getpeername()[1] == pair.port)
+        monkeypatch.setattr(
+            "etcd_raft.transport.outgoing.is_peer_unreachable", lambda one: one.getpeername()[1] == pair.port
+        )
         await until(lambda: pair.transport.is_reached(2))
         await until(lambda: pair.transport.is_lost(2))
         assert not pair.transport.is_reached(2)

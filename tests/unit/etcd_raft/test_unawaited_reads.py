@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import pytest
 
-from etcd_raft.ports import EtcdError
+from etcd_raft.interfaces import EtcdError
 from etcd_raft.store import requests
 from etcd_raft.store.machine import StoreMachine
 from etcd_raft.store.mvcc.record import Reply

@@ -19,7 +19,7 @@ from etcd_raft.raft.messages import EntryKind, HardState, LogEntry, SnapshotMeta
 from etcd_raft.wal import records
 from etcd_raft.wal.filesystem import DiskFileSystem
 from etcd_raft.wal.log import AHEAD_BYTES, READ_BYTES, WriteAheadLog
-from etcd_raft.wal.records import CorruptionError, Identity, Marker
+from etcd_raft.wal.records import CorruptionError, Identity, SnapshotMarker
 from etcd_raft.wal.snapshots import SnapshotHeader, SnapshotStore
 from tests.sim.disk import SimulatedDisk
 
@@ -110,12 +110,12 @@ def test_segments_roll_and_are_released() -> None:
     for n in range(1, 60):
         log.append(None, [entry(n, data=bytes(100))])
     assert len(disk.list("/wal")) > 4
-    log.append(None, (), Marker(40, 1))
+    log.append(None, (), SnapshotMarker(40, 1))
     assert log.release(40)
     log2, found = WriteAheadLog.open(disk, "/wal", 1024)
     assert found.entries[0].index <= 41
     assert found.entries[-1].index == 59
-    assert Marker(40, 1) in found.markers
+    assert SnapshotMarker(40, 1) in found.markers
     log2.append(None, [entry(60)])
     assert WriteAheadLog.open(disk, "/wal", 1024)[1].entries[-1].index == 60
 
@@ -124,7 +124,7 @@ def test_a_leaders_snapshot_voids_the_log() -> None:
     disk = SimulatedDisk()
     log = new_log(disk)
     log.append(None, [entry(n) for n in range(1, 6)])
-    log.append(HardState(3, 0, 50), [entry(51, 3)], Marker(50, 2))
+    log.append(HardState(3, 0, 50), [entry(51, 3)], SnapshotMarker(50, 2))
     _, found = WriteAheadLog.open(disk, "/wal", 4096)
     assert [e.index for e in found.entries] == [51]
 
@@ -133,8 +133,8 @@ def test_an_own_snapshot_keeps_the_log() -> None:
     disk = SimulatedDisk()
     log = new_log(disk)
     log.append(None, [entry(n) for n in range(1, 6)])
-    log.append(None, (), Marker(5, 1))
-    log.append(None, (), Marker(4, 1))
+    log.append(None, (), SnapshotMarker(5, 1))
+    log.append(None, (), SnapshotMarker(4, 1))
     assert len(WriteAheadLog.open(disk, "/wal", 4096)[1].entries) == 5
 
 
@@ -249,7 +249,7 @@ def test_on_a_real_disk(tmp_path: os.PathLike[str]) -> None:
     log.close()
     log, found = WriteAheadLog.open(DiskFileSystem(), directory, 8192)
     assert len(found.entries) == 199
-    log.append(None, (), Marker(150, 1))
+    log.append(None, (), SnapshotMarker(150, 1))
     log.release(150)
     log.close()
     assert WriteAheadLog.open(DiskFileSystem(), directory, 8192)[1].entries[-1].index == 199

@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
 
-from component_base.foreign_keys import load_key
 from component_base.pki import CertificateAuthority, subject_name
+from component_base.private_keys import load_key
 from kinds.resources import require
-from kinds.writing import advice
+from kinds.write_strategy import api_warnings
 from tests.unit.component_base.rsa_keys import A, B, C, pem
 from tests.unit.kinds.written import new
 
@@ -25,21 +25,21 @@ def definition(*formats: str) -> dict[str, Any]:
 
 def test_formats_that_nobody_checks_are_named_once() -> None:
     given = definition("ipv4", "int32", "made-up", "int32")
-    assert advice(DEFINITIONS, given) == ['unrecognized format "int32"', 'unrecognized format "made-up"']
-    assert advice(DEFINITIONS, given, definition("int32")) == ['unrecognized format "made-up"']
+    assert api_warnings(DEFINITIONS, given) == ['unrecognized format "int32"', 'unrecognized format "made-up"']
+    assert api_warnings(DEFINITIONS, given, definition("int32")) == ['unrecognized format "made-up"']
 
 
 def test_sets_of_objects_cannot_be_merged() -> None:
     tags = {"type": "array", "x-kubernetes-list-type": "set", "items": {"type": "object"}}
     schema = {"type": "object", "properties": {"tags": tags, "names": {**tags, "items": {"type": "string"}}}}
     given = {"spec": {"versions": [{"schema": {"openAPIV3Schema": schema}}]}}
-    (found,) = advice(DEFINITIONS, given)
+    (found,) = api_warnings(DEFINITIONS, given)
     assert found.startswith('x-kubernetes-list-type: set for items of type "object" is not supported by server-side')
-    assert advice(DEFINITIONS, given, given) == []
+    assert api_warnings(DEFINITIONS, given, given) == []
 
 
 def test_most_kinds_have_no_advice() -> None:
-    assert advice(require("v1", "configmaps"), {"metadata": {"finalizers": ["x"]}}) == []
+    assert api_warnings(require("v1", "configmaps"), {"metadata": {"finalizers": ["x"]}}) == []
 
 
 def test_rules_that_name_reviews_have_no_effect() -> None:
@@ -51,7 +51,7 @@ def test_rules_that_name_reviews_have_no_effect() -> None:
     ]
     for kind in ("validating", "mutating"):
         info = require("admissionregistration.k8s.io/v1", f"{kind}webhookconfigurations")
-        assert advice(info, {"webhooks": [{"rules": rules}]}) == [
+        assert api_warnings(info, {"webhooks": [{"rules": rules}]}) == [
             "webhooks[0].rules[0]: subjectaccessreviews.authorization.k8s.io is excluded from admission webhooks; "
             "this rule will have no effect"
         ]
@@ -195,7 +195,7 @@ NAME = "which can result in surprising behavior; a DNS label is recommended: [mu
 )
 def test_new_objects(version: str, plural: str, body: dict[str, Any], want: list[str]) -> None:
     info = require(version, plural)
-    assert advice(info, new(info, body)) == want
+    assert api_warnings(info, new(info, body)) == want
 
 
 def test_a_tls_key_is_compared_without_a_search_for_primes() -> None:
@@ -206,13 +206,13 @@ def test_a_tls_key_is_compared_without_a_search_for_primes() -> None:
     pair = {"tls.crt": CertificateAuthority.create("test").sign(public, subject_name("x")), "tls.key": key}
     data = {name: base64.b64encode(text).decode() for name, text in pair.items()}
     secrets = require("v1", "secrets")
-    assert advice(secrets, new(secrets, {"type": "kubernetes.io/tls", "data": data})) == []
+    assert api_warnings(secrets, new(secrets, {"type": "kubernetes.io/tls", "data": data})) == []
 
 
 def test_templates_are_looked_at_again_only_when_they_change() -> None:
     deployments = require("apps/v1", "deployments")
     template = {"metadata": {"labels": {"a": "b"}}, **pod(nodeSelector={OLD_ZONE: "x"})}
     old = new(deployments, {"spec": {**SELECTED, "template": template}})
-    assert advice(deployments, old, old) == []
+    assert api_warnings(deployments, old, old) == []
     changed = old | {"metadata": old["metadata"] | {"generation": 2}}
-    assert advice(deployments, changed, old) == [f"spec.template.spec.nodeSelector[{OLD_ZONE}]: {ZONE}"]
+    assert api_warnings(deployments, changed, old) == [f"spec.template.spec.nodeSelector[{OLD_ZONE}]: {ZONE}"]

@@ -8,14 +8,14 @@ import orjson
 import pytest
 
 from apimachinery import decode, protobuf
-from apimachinery.alike import Remembered, content
+from apimachinery.content_cache import ContentCache, content
 from apimachinery.fields import Path
-from apimachinery.patch import managed
-from kinds import resources, writing
+from apimachinery.patch import managed_fields
+from kinds import resources, write_strategy
 from kinds.parts.metadata import object_meta
 from kinds.podspec import validation
-from kinds.podspec.validation import bearer_of, pod_spec
-from kinds.writing import advice
+from kinds.podspec.validation import pod_spec, validation_options
+from kinds.write_strategy import api_warnings
 from tests.steps import lines_run
 
 PODS = resources.require("v1", "pods")
@@ -24,13 +24,13 @@ MAPS = resources.require("v1", "configmaps")
 
 def spec(**more: Any) -> dict[str, Any]:
     pod: dict[str, Any] = {"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i"}], **more}}
-    writing.apply_defaults(PODS, pod)
+    write_strategy.apply_defaults(PODS, pod)
     made: dict[str, Any] = pod["spec"]
     return made
 
 
 def complaints(one: dict[str, Any], meta: dict[str, Any] | None = None) -> list[str]:
-    return [str(error) for error in pod_spec(one, Path("spec"), bearer_of(one, meta or {}))]
+    return [str(error) for error in pod_spec(one, Path("spec"), validation_options(one, meta or {}))]
 
 
 def test_a_valid_spec_stays_valid_and_a_wrong_one_wrong() -> None:
@@ -49,7 +49,7 @@ def test_a_rule_sees_no_more_than_the_key_has(monkeypatch: pytest.MonkeyPatch) -
 
     monkeypatch.setattr(validation, "_pod_spec", rule)
     for number, name in enumerate(("aaaaa", "bbbbb")):
-        monkeypatch.setattr(validation, "_valid", Remembered())
+        monkeypatch.setattr(validation, "_valid", ContentCache())
         volumes = [{"name": f"kube-api-access-{name}", "emptyDir": {}}]
         complaints(spec(volumes=volumes), {"name": name, "labels": {"number": str(number)}, "uid": name})
     assert seen[0] == seen[1]
@@ -112,7 +112,7 @@ def test_the_pods_name_counts_where_claims_are_named_after_it() -> None:
 
 
 def owned(info: Any, obj: dict[str, Any]) -> dict[str, Any]:
-    managed.update(info, None, obj, "me", "2026-01-01T00:00:00Z")
+    managed_fields.update(info, None, obj, "me", "2026-01-01T00:00:00Z")
     fields: dict[str, Any] = obj["metadata"]["managedFields"][0]["fieldsV1"]
     return fields
 
@@ -146,7 +146,7 @@ def test_the_status_that_a_creator_sends_is_nobodys() -> None:
 
 
 def test_no_more_is_kept_than_asked_for() -> None:
-    known: Remembered[int] = Remembered(size=4)
+    known: ContentCache[int] = ContentCache(size=4)
     for number in range(100):
         known.keep(content(number), number)
     assert known.get(content(99)) == 99
@@ -182,7 +182,7 @@ def test_each_writer_is_warned_of_a_spec_that_deserves_it() -> None:
 
 
 def warnings(name: str, annotations: dict[str, str]) -> list[str]:
-    return advice(PODS, {"metadata": {"name": name, "annotations": annotations}, "spec": spec()})
+    return api_warnings(PODS, {"metadata": {"name": name, "annotations": annotations}, "spec": spec()})
 
 
 def test_a_known_container_costs_little_in_another_spec() -> None:
@@ -191,9 +191,9 @@ def test_a_known_container_costs_little_in_another_spec() -> None:
 
         def create() -> None:
             pod = decoded({"hostname": hostname, "containers": [container]}).obj
-            writing.apply_defaults(PODS, pod)
+            write_strategy.apply_defaults(PODS, pod)
             assert len(owned(PODS, pod)["f:spec"]["f:containers"]['k:{"name":"c"}']["f:env"]) == variables + 1
-            assert complaints(pod["spec"]) == advice(PODS, pod) == []
+            assert complaints(pod["spec"]) == api_warnings(PODS, pod) == []
 
         return lines_run(create)
 

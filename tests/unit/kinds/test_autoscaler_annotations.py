@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from apimachinery import Obj
-from kinds import validation, writing
+from kinds import validation, write_strategy
 from kinds.resources import require
 
 V1 = require("autoscaling/v1", "horizontalpodautoscalers")
@@ -21,7 +21,7 @@ def sent(name: str, value: Any, **spec: Any) -> Obj:
         "metadata": {"name": "h", "namespace": "x", "annotations": annotations},
         "spec": {"maxReplicas": 3, "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "A", "name": "a"}, **spec},
     }
-    writing.apply_defaults(V1, obj)
+    write_strategy.apply_defaults(V1, obj)
     return obj
 
 

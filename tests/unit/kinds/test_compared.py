@@ -11,10 +11,10 @@ from apimachinery import Obj
 from apimachinery.decode import decode_value
 from apimachinery.fields import Path
 from apimachinery.kind import EVERY_FIELD, Kind
-from apimachinery.patch import managed
+from apimachinery.patch import managed_fields
 from apimachinery.resources import ResourceInfo
-from apimachinery.schema.nodes import Findings
-from kinds import validation, writing
+from apimachinery.schema.nodes import DecodeReport
+from kinds import validation, write_strategy
 from kinds.custom.prune import pruned
 from kinds.custom.schema import PRESERVE, Schema
 from kinds.parts.metadata import template_meta
@@ -89,7 +89,7 @@ def test_some_fields_of_schemas_are_forbidden_even_when_empty(schema: Obj, compl
     spec = {"group": "a.example", "names": names, "scope": "Cluster", "versions": [version]}
     decoded = decode_value(info, {"metadata": {"name": "things.a.example"}, "spec": spec})
     assert not decoded.unknown
-    writing.apply_defaults(info, decoded.obj)
+    write_strategy.apply_defaults(info, decoded.obj)
     found = [str(error).partition("properties[a].")[2] for error in validation.validate_create(info, decoded.obj)]
     assert found == [complaint] * bool(complaint)
 
@@ -113,7 +113,7 @@ def test_an_emptied_part_of_a_custom_object_is_a_change() -> None:
     info = ResourceInfo("a.example", "v1", "Thing", "things", strategy=Kind(generation=EVERY_FIELD))
     old: Obj = {"metadata": {"generation": 1}, "spec": {}}
     new: Obj = {"metadata": {"generation": 1}, "spec": {"a": {}}}
-    writing.prepare_update(info, new, old)
+    write_strategy.prepare_update(info, new, old)
     assert new["metadata"]["generation"] == 2
 
 
@@ -135,7 +135,7 @@ def test_the_status_of_a_definition_is_written_with_its_labels() -> None:
     info = require("apiextensions.k8s.io/v1", "customresourcedefinitions")
     old: Obj = {"metadata": {"name": "a"}, "spec": {"scope": "Cluster"}, "status": {}}
     new: Obj = {"metadata": {"name": "a", "labels": {"a": "b"}}, "spec": {}, "status": {}}
-    writing.prepare_subresource_update(info, "status", new, old)
+    write_strategy.prepare_subresource_update(info, "status", new, old)
     assert new == old | {"metadata": {"name": "a", "labels": {"a": "b"}}}
 
 
@@ -157,7 +157,9 @@ def test_the_creator_of_a_binding_owns_its_role() -> None:
     """Otherwise the next manager that applies the binding without the field would remove it."""
     role = {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "view"}
     obj: Obj = {"metadata": {"name": "a", "namespace": "b"}, "roleRef": role, "subjects": []}
-    managed.update(require("rbac.authorization.k8s.io/v1", "rolebindings"), None, obj, "me", "2026-01-01T00:00:00Z")
+    managed_fields.update(
+        require("rbac.authorization.k8s.io/v1", "rolebindings"), None, obj, "me", "2026-01-01T00:00:00Z"
+    )
     assert "f:roleRef" in obj["metadata"]["managedFields"][0]["fieldsV1"]
 
 
@@ -165,7 +167,7 @@ def test_the_creator_of_a_binding_owns_its_role() -> None:
 def test_whole_numbers_of_custom_kinds_have_no_fraction(sent: float, kept: str) -> None:
     schema = Schema({"type": "object", "properties": {"a": {"type": "number"}}})
     for one in (schema, Schema({"type": "object", "x-kubernetes-preserve-unknown-fields": True})):
-        assert repr(pruned({"a": sent}, one, Findings())["a"]) == kept
+        assert repr(pruned({"a": sent}, one, DecodeReport())["a"]) == kept
 
 
 def definition(schema: Obj) -> Obj:
@@ -174,7 +176,7 @@ def definition(schema: Obj) -> Obj:
     spec = {"group": "a.example", "names": names, "scope": "Cluster", "versions": [version]}
     info = require("apiextensions.k8s.io/v1", "customresourcedefinitions")
     decoded = decode_value(info, {"metadata": {"name": "things.a.example"}, "spec": spec})
-    writing.apply_defaults(info, decoded.obj)
+    write_strategy.apply_defaults(info, decoded.obj)
     return decoded.obj
 
 
@@ -233,7 +235,7 @@ def test_an_empty_struct_and_a_dropped_field_make_a_new_generation(
 ) -> None:
     meta: Obj = {"metadata": {"name": "a", "generation": 1}}
     changed = {**copy.deepcopy(meta), **new}
-    writing.prepare_update(require(api_version, plural), changed, meta | old)
+    write_strategy.prepare_update(require(api_version, plural), changed, meta | old)
     assert changed["metadata"]["generation"] == 2
 
 
@@ -307,7 +309,7 @@ def test_a_status_is_written_without_the_link_of_its_object() -> None:
     info = require("admissionregistration.k8s.io/v1", "validatingadmissionpolicies")
     old: Obj = {"metadata": {"name": "a"}, "spec": {}, "status": {}}
     new: Obj = {"metadata": {"name": "a", "selfLink": "x"}, "spec": {}, "status": {}}
-    writing.prepare_subresource_update(info, "status", new, old)
+    write_strategy.prepare_subresource_update(info, "status", new, old)
     assert new == old
 
 
@@ -404,11 +406,11 @@ def test_another_source_of_a_claim_is_judged_if_it_has_one_already() -> None:
     assert "dataSource" not in written.new(info, {"spec": {**spec, "dataSource": bucket}})["spec"]
     old = written.new(info, {"spec": {**spec, "dataSource": {"kind": "PersistentVolumeClaim", "name": "old"}}})
     new = {**copy.deepcopy(old), "spec": {**spec, "dataSource": bucket}}
-    writing.prepare_update(info, new, old)
+    write_strategy.prepare_update(info, new, old)
     found = {one.path for one in validation.validate_update(info, new, old)}
     assert {"spec.dataSource", "spec.dataSourceRef"} <= found
     new["spec"] = {**spec, "dataSourceRef": {**bucket, "namespace": "A"}}
-    writing.prepare_update(info, new, old)
+    write_strategy.prepare_update(info, new, old)
     found = {one.path for one in validation.validate_update(info, new, old)}
     assert {"spec.dataSourceRef", "spec.dataSourceRef.namespace", "spec"} <= found
 
@@ -433,7 +435,7 @@ def test_a_daemon_sets_status_is_written_without_its_templates_generation() -> N
     info, name = require("apps/v1", "daemonsets"), "deprecated.daemonset.template.generation"
     old: Obj = {"metadata": {"name": "a", "annotations": {name: "2"}}, "spec": {"template": {}}, "status": {}}
     new: Obj = {"metadata": {"name": "a", "annotations": {name: "0"}}, "spec": {}, "status": {}}
-    writing.prepare_subresource_update(info, "status", new, old)
+    write_strategy.prepare_subresource_update(info, "status", new, old)
     assert new["metadata"]["annotations"] == {name: "2"}
 
 
@@ -454,12 +456,12 @@ def test_the_topology_of_endpoints_can_only_be_read() -> None:
     same, other = copy.deepcopy(old), copy.deepcopy(old)
     other["endpoints"][0]["zone"] = "z"
     for new in (same, other):
-        writing.prepare_update(info, new, old)
+        write_strategy.prepare_update(info, new, old)
     assert same["endpoints"] == [endpoint]
     assert other["endpoints"] == [{"addresses": ["192.0.2.1"], "zone": "z", "nodeName": "a"}]
     again = copy.deepcopy(other)
     again["endpoints"][0]["deprecatedTopology"] = {"a": "b"}
-    writing.prepare_update(info, again, other)
+    write_strategy.prepare_update(info, again, other)
     assert again["endpoints"] == other["endpoints"]
     assert again["metadata"]["generation"] == other["metadata"]["generation"] + 1
 
@@ -524,7 +526,7 @@ def test_a_null_in_the_parameters_of_a_driver_is_a_change() -> None:
     old = written.new(info, {"spec": {"config": [{"opaque": opaque}]}})
     new = copy.deepcopy(old)
     new["spec"]["config"][0]["opaque"]["parameters"]["b"] = None
-    writing.prepare_update(info, new, old)
+    write_strategy.prepare_update(info, new, old)
     assert new["metadata"]["generation"] == 2
 
 

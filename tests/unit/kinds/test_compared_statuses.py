@@ -9,7 +9,7 @@ import pytest
 
 from apimachinery import Obj
 from apimachinery.decode import decode_value
-from kinds import validation, writing
+from kinds import validation, write_strategy
 from kinds.resources import require
 from tests.unit.kinds import written
 
@@ -27,7 +27,7 @@ def _with_status(api_version: str, plural: str, body: Obj, status: Obj) -> tuple
     old = written.new(info, body)
     old["metadata"]["resourceVersion"] = "1"
     new = copy.deepcopy(old) | {"status": {**old["status"], **copy.deepcopy(status)}}
-    writing.prepare_subresource_update(info, "status", new, old)
+    write_strategy.prepare_subresource_update(info, "status", new, old)
     return new["status"], [str(error) for error in validation.validate_subresource_update(info, "status", new, old)]
 
 
@@ -102,7 +102,7 @@ def test_clients_that_do_not_know_of_claims_keep_their_names() -> None:
     claims = {"resourceClaimStatuses": [{"name": "a", "resourceClaimName": "x"}], "extendedResourceClaimStatus": {}}
     old["status"] |= claims
     new = copy.deepcopy(old) | {"status": {"phase": "Running"}}
-    writing.prepare_subresource_update(info, "status", new, old)
+    write_strategy.prepare_subresource_update(info, "status", new, old)
     assert new["status"] == {"phase": "Running", "qosClass": old["status"]["qosClass"], **claims}
 
 
@@ -162,7 +162,7 @@ def test_priorities_of_requests_keep_their_metadata_when_their_status_is_written
     old = written.new(info, {"spec": {"priorityLevelConfiguration": {"name": "a"}}})
     new = copy.deepcopy(old)
     new["metadata"] |= {"uid": "other", "generateName": "A_b/", "managedFields": []}
-    writing.prepare_subresource_update(info, "status", new, old)
+    write_strategy.prepare_subresource_update(info, "status", new, old)
     assert new["metadata"] == {**old["metadata"], "managedFields": []}
 
 
@@ -170,7 +170,7 @@ def test_an_empty_allocatable_is_what_the_node_has_once_it_was_judged() -> None:
     info = require("v1", "nodes")
     node = written.new(info, decode_value(info, {"status": {"allocatable": {}, "capacity": {"cpu": "-1"}}}).obj)
     assert len(validation.validate_create(info, node)) == 1
-    writing.finish(info, node, is_new=True)
+    write_strategy.finish(info, node, is_new=True)
     assert node["status"]["allocatable"] == {"cpu": "-1"}
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from apimachinery import Obj
 from apimachinery.decode import decode_value
-from kinds import writing
+from kinds import write_strategy
 from kinds.resources import require
 
 HPA_V1 = require("autoscaling/v1", "horizontalpodautoscalers")
@@ -167,6 +167,6 @@ def test_the_status_in_version_1_does_not_change_the_spec_by_its_annotations(ann
     spec = {"metrics": [{"type": "Resource", "resource": memory}], "behavior": {"scaleDown": {"selectPolicy": "Min"}}}
     old = HPA_V1.convert({"apiVersion": "autoscaling/v2", "metadata": {"name": "x"}, "spec": spec}, "autoscaling/v1")
     sent = {**old, "metadata": {"name": "x", "annotations": {**annotations, "own": "1"}}}
-    writing.prepare_subresource_update(HPA_V1, "status", sent, old)
+    write_strategy.prepare_subresource_update(HPA_V1, "status", sent, old)
     stored = HPA_V1.convert(sent, "autoscaling/v2")
     assert (stored["spec"], stored["metadata"]["annotations"]) == (spec, {"own": "1"})

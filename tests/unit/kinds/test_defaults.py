@@ -8,16 +8,16 @@ from typing import Any
 import pytest
 
 from apimachinery import Obj
-from kinds import writing
+from kinds import write_strategy
 from kinds.resources import RESOURCES, require
 
 
 def completed(version: str, plural: str, body: Obj) -> Obj:
     info = require(version, plural)
     obj = copy.deepcopy(body)
-    writing.apply_defaults(info, obj)
+    write_strategy.apply_defaults(info, obj)
     again = copy.deepcopy(obj)
-    writing.apply_defaults(info, again)
+    write_strategy.apply_defaults(info, again)
     assert again == obj
     return obj
 

@@ -6,7 +6,7 @@ import orjson
 import pytest
 
 from apimachinery.schema import definitions
-from kinds import writing
+from kinds import write_strategy
 
 DROPPED = orjson.loads(definitions.data("dropped.json"))
 
@@ -21,5 +21,5 @@ def nested(names: list[str], value: Any) -> Any:
 def test_it_goes_and_its_neighbour_stays(kind: str) -> None:
     for *above, last in (path.split(".") for path in DROPPED[kind]):
         obj = nested(above, {last: "x", "neighbour": "y"})
-        writing._drop([obj], writing._disabled()[kind])
+        write_strategy._drop([obj], write_strategy._disabled()[kind])
         assert obj == nested(above, {"neighbour": "y"})

@@ -12,7 +12,7 @@ import pytest
 
 from apimachinery import protobuf
 from apimachinery.gvk import split_api_version
-from kinds import validation, writing
+from kinds import validation, write_strategy
 from kinds.resources import find_kind
 
 STORED = [orjson.loads(line) for line in Path(__file__).with_name("earlier_objects.jsonl").read_bytes().splitlines()]
@@ -25,10 +25,10 @@ def test_what_an_earlier_version_stored_can_be_read_and_written(stored: dict[str
     assert info is not None
     old = copy.deepcopy(stored) | {"metadata": {**stored["metadata"], "resourceVersion": "1"}}  # type: ignore[dict-item]
     assert protobuf.decode(protobuf.encode(old))["metadata"] == old["metadata"]
-    writing.apply_defaults(info, old)
+    write_strategy.apply_defaults(info, old)
     new = copy.deepcopy(old)
-    writing.apply_defaults(info, new)
-    writing.prepare_update(info, new, old)
+    write_strategy.apply_defaults(info, new)
+    write_strategy.prepare_update(info, new, old)
     assert validation.validate_update(info, new, old) == []
-    writing.finish(info, new)
+    write_strategy.finish(info, new)
     assert new == old

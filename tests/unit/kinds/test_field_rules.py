@@ -12,7 +12,7 @@ from apimachinery.fields import Path
 from apimachinery.schema import ObjectNode, definitions, types
 from kinds import validation
 from kinds.parts import field_rules
-from kinds.parts.field_rules import NEW, TypeRules
+from kinds.parts.field_rules import NEW, TypeValidator
 from kinds.resources import require
 
 _API = "io.k8s.api."
@@ -59,7 +59,7 @@ def test_no_line_repeats_what_upstream_publishes() -> None:
 @pytest.mark.parametrize("name", sorted({name for names, _, _ in lines() for name in names} | PUBLISHED.keys()))
 def test_every_word_is_known(name: str) -> None:
     known = types().by_name
-    TypeRules(known.get(_API + name) or known[name])({}, Path("x"))
+    TypeValidator(known.get(_API + name) or known[name])({}, Path("x"))
 
 
 @pytest.mark.parametrize(
@@ -83,7 +83,7 @@ def test_every_word_is_known(name: str) -> None:
     ],
 )
 def test_what_the_words_mean(name: str, old: Any, new: Any, found: list[str]) -> None:
-    assert [f"{error.kind.name} {error.path}" for error in TypeRules(name)(new, Path("x"), old)] == found
+    assert [f"{error.kind.name} {error.path}" for error in TypeValidator(name)(new, Path("x"), old)] == found
 
 
 def test_a_status_is_judged_by_lines_alone() -> None:

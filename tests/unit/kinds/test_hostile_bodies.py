@@ -16,14 +16,14 @@ from apimachinery.cel import regex
 from apimachinery.decode import decode
 from apimachinery.errors import StatusError
 from apimachinery.fields import Path
-from apimachinery.patch import apply, json_patch, managed, merge_patch, result, strategic
+from apimachinery.patch import apply, decode_patched, json_patch, managed_fields, merge_patch, strategic
 from apimachinery.resources import ResourceInfo
-from apiserver.registry.metadata import keep_owners_once
+from apiserver.registry.metadata import dedupe_owner_references
 from kinds import validation
-from kinds.parts.field_rules import TypeRules
+from kinds.parts.field_rules import TypeValidator
 from kinds.resource.resource_slice import PARTS
 from kinds.resources import require
-from kinds.writing import advice
+from kinds.write_strategy import api_warnings
 
 PODS, CONFIG_MAPS = require("v1", "pods"), require("v1", "configmaps")
 NOW = "2026-01-01T00:00:00Z"
@@ -109,8 +109,8 @@ def attempt(info: ResourceInfo, sample: dict[str, Any], body: bytes, media: str)
     obj = decode(info, body, media).obj
     orjson.dumps(obj)
     assert protobuf.decode(protobuf.encode(obj)) is not None
-    managed.update(info, None, dict(obj), "m", NOW)
-    managed.update(info, sample, obj, "m", NOW)
+    managed_fields.update(info, None, dict(obj), "m", NOW)
+    managed_fields.update(info, sample, obj, "m", NOW)
 
 
 def as_json(info: ResourceInfo, sample: dict[str, Any], body: bytes) -> None:
@@ -122,16 +122,16 @@ def as_yaml(info: ResourceInfo, sample: dict[str, Any], body: bytes) -> None:
 
 
 def patch(info: ResourceInfo, sample: dict[str, Any], body: bytes) -> None:
-    result.retyped(info, strategic.apply(sample, strategic.decode(body)[0], info), dict)
+    decode_patched.retyped(info, strategic.apply(sample, strategic.decode(body)[0], info), dict)
 
 
 def merge(info: ResourceInfo, sample: dict[str, Any], body: bytes) -> None:
-    result.retyped(info, merge_patch.apply(sample, merge_patch.decode(body)[0]), dict)
+    decode_patched.retyped(info, merge_patch.apply(sample, merge_patch.decode(body)[0]), dict)
 
 
 def operations(info: ResourceInfo, sample: dict[str, Any], body: bytes) -> None:
     try:
-        result.retyped(info, json_patch.apply(sample, json_patch.decode(b"[" + body + b"]")[0]), dict)
+        decode_patched.retyped(info, json_patch.apply(sample, json_patch.decode(b"[" + body + b"]")[0]), dict)
     except json_patch.PatchError as error:
         raise error.status() from None
 
@@ -206,13 +206,13 @@ def many_owners() -> None:
     assert sum("Only one reference" in str(error) for error in found) == 1
     several = big("ConfigMap", {}, ownerReferences=[{**owner, "uid": f"{n // 2}"} for n in range(2 * MANY)])
     warnings: list[str] = []
-    keep_owners_once(several, warnings)
+    dedupe_owner_references(several, warnings)
     assert len(several["metadata"]["ownerReferences"]) == MANY
     assert len(warnings) == 1
 
 
 def many_classes() -> None:
-    assert regex.complaint(r"[\PL]" * MANY) == "error parsing regexp: expression too large"
+    assert regex.pattern_error(r"[\PL]" * MANY) == "error parsing regexp: expression too large"
 
 
 def many_constraints() -> None:
@@ -235,7 +235,7 @@ def many_warnings() -> None:
     items = [{"key": "a", "path": "b"}] * MANY
     spec = {"containers": [{"name": "c", "image": "i", "ports": ports}], "hostAliases": [{"ip": "::1"}] * MANY}
     volumes = [{"name": "v", "secret": {"secretName": "s", "items": items}}]
-    assert len(advice(PODS, big("Pod", {**spec, "volumes": volumes}))) < 2 * MANY
+    assert len(api_warnings(PODS, big("Pod", {**spec, "volumes": volumes}))) < 2 * MANY
 
 
 def many_exit_codes() -> None:
@@ -259,7 +259,7 @@ def many_conditions() -> None:
     conditions = [f"c{n}" for n in range(4 * MANY)]
     other = [f"x{one}" for one in conditions]
     device = {"name": "d", "bindingConditions": conditions, "bindingFailureConditions": other}
-    found = TypeRules("resource.v1.Device", PARTS)(device, Path("d"))
+    found = TypeValidator("resource.v1.Device", PARTS)(device, Path("d"))
     assert ["must have at most 4 items" in str(one) for one in found] == [True, True]
 
 
@@ -284,7 +284,7 @@ def many_managers() -> None:
     ]  # fmt: skip
     old = {**big("ConfigMap", {}, uid="u", managedFields=entries), "data": {f"a{n}": "1" for n in range(MANY // 4)}}
     new = {**copy.deepcopy(old), "data": {**old["data"], "b": "2"}}
-    managed.update(CONFIG_MAPS, old, new, "me", NOW)
+    managed_fields.update(CONFIG_MAPS, old, new, "me", NOW)
     assert len(new["metadata"]["managedFields"]) == 10
 
 
@@ -313,4 +313,4 @@ def test_work_grows_with_the_body_not_with_its_square(work: Callable[[], None]) 
 
 def test_the_usual_pattern_for_tags_in_any_script_is_not_too_large() -> None:
     assert regex.search("größe 1", r"^[\p{L}\p{Z}\p{N}_.:/=+\-@]{0,256}$")
-    assert "too large" in regex.complaint(r"\pL{1000}")
+    assert "too large" in regex.pattern_error(r"\pL{1000}")

@@ -6,8 +6,13 @@ from typing import Any
 
 import pytest
 
-from apimachinery.cel.libraries.authorizer import Authorizer, AuthorizerDecision, Question, Undecided
-from kinds.admissionregistration.expressions.conditions import Match, MatchConditions
+from apimachinery.cel.libraries.authorizer import (
+    AuthorizationCheck,
+    Authorizer,
+    AuthorizerDecision,
+    DecisionNeededError,
+)
+from kinds.admissionregistration.expressions.conditions import MatchConditions, MatchResult
 
 OBJECT = {"metadata": {"name": "web", "labels": {"app": "web"}}}
 
@@ -16,28 +21,28 @@ def conditions(*texts: str) -> MatchConditions:
     return MatchConditions([{"name": f"c{index}", "expression": text} for index, text in enumerate(texts)])
 
 
-def evaluate(*texts: str, fail: bool = True, **more: Any) -> Match:
+def evaluate(*texts: str, fail: bool = True, **more: Any) -> MatchResult:
     known = {"object": OBJECT, "oldObject": None, "request": {"operation": "CREATE", "userInfo": {}}, **more}
     return conditions(*texts).evaluate(known, fail=fail)
 
 
 def test_all_true_is_a_match() -> None:
-    assert evaluate("object.metadata.name == 'web'", "request.operation == 'CREATE'") == Match(True)
+    assert evaluate("object.metadata.name == 'web'", "request.operation == 'CREATE'") == MatchResult(True)
 
 
 def test_none_is_a_match() -> None:
     assert not conditions()
-    assert evaluate() == Match(True)
+    assert evaluate() == MatchResult(True)
 
 
 def test_a_false_one_decides_even_beside_errors() -> None:
-    assert evaluate("object.spec.x == 1", "false") == Match(False)
+    assert evaluate("object.spec.x == 1", "false") == MatchResult(False)
 
 
 def test_errors_follow_the_failure_policy() -> None:
     text = "object.spec.x == 1"
-    assert evaluate(text, "true") == Match(False, f"expression '{text}' resulted in error: no such key: spec")
-    assert evaluate(text, "true", fail=False) == Match(False)
+    assert evaluate(text, "true") == MatchResult(False, f"expression '{text}' resulted in error: no such key: spec")
+    assert evaluate(text, "true", fail=False) == MatchResult(False)
     both = evaluate(text, "object.y")
     assert both.error.startswith(f"[expression '{text}' resulted in error: no such key: spec, compilation error: ")
 
@@ -56,20 +61,20 @@ def test_too_costly_conditions() -> None:
 
 
 def test_the_authorizer_is_asked() -> None:
-    asked: list[Question] = []
+    asked: list[AuthorizationCheck] = []
 
-    def ask(question: Question) -> AuthorizerDecision:
+    def ask(question: AuthorizationCheck) -> AuthorizerDecision:
         asked.append(question)
         return AuthorizerDecision(question.name == "web", "because")
 
     authorizer = Authorizer("jane", ask, lambda namespace, name: f"account {namespace}/{name}")
     text = "authorizer.group('apps').resource('deployments').namespace('n').name(object.metadata.name).check('get')"
-    assert evaluate(f"{text}.allowed()", authorizer=authorizer) == Match(True)
-    assert asked == [Question("jane", "get", "", "apps", "deployments", "", "n", "web")]
+    assert evaluate(f"{text}.allowed()", authorizer=authorizer) == MatchResult(True)
+    assert asked == [AuthorizationCheck("jane", "get", "", "apps", "deployments", "", "n", "web")]
     assert evaluate(f"{text}.reason() == 'because'", authorizer=authorizer).matches
     account = "authorizer.serviceAccount('n', 'robot').path('/healthz').check('get')"
     assert evaluate(f"!{account}.allowed() && !{account}.errored()", authorizer=authorizer).matches
-    assert asked[-1] == Question("account n/robot", "get", "/healthz")
+    assert asked[-1] == AuthorizationCheck("account n/robot", "get", "/healthz")
     assert (
         "Invalid service account name"
         in evaluate("authorizer.serviceAccount('n', '').path('/x').check('get').allowed()", authorizer=authorizer).error
@@ -80,9 +85,9 @@ def test_the_authorizer_is_asked() -> None:
 
 
 def test_an_open_question_stops_the_evaluation() -> None:
-    def ask(question: Question) -> AuthorizerDecision:
-        raise Undecided(question)
+    def ask(question: AuthorizationCheck) -> AuthorizerDecision:
+        raise DecisionNeededError(question)
 
     authorizer = Authorizer("jane", ask, lambda namespace, name: name)
-    with pytest.raises(Undecided):
+    with pytest.raises(DecisionNeededError):
         evaluate("authorizer.path('/x').check('get').allowed() || true", authorizer=authorizer)

@@ -9,7 +9,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
 from apimachinery import Obj
-from kinds import table, validation, writing
+from kinds import table, validation, write_strategy
 from kinds.resources import require
 from tests.pod_signer import NAME, Signer, stub
 from tests.unit.kinds.written import created, merged, new, updated
@@ -97,7 +97,7 @@ def test_a_request_asks_for_a_day_and_never_changes() -> None:
 
 def answered(old: Obj, status: Obj) -> list[str]:
     obj = merged(copy.deepcopy(old), {"status": status})
-    writing.prepare_subresource_update(REQUESTS, "status", obj, old, NOW)
+    write_strategy.prepare_subresource_update(REQUESTS, "status", obj, old, NOW)
     return [str(one) for one in validation.validate_subresource_update(REQUESTS, "status", obj, old)]
 
 

@@ -19,7 +19,7 @@ def sidecar(name: str, **requests: str) -> Obj:
     return container(name, requests, restartPolicy="Always")
 
 
-def shown(table: resources.Amounts) -> dict[str, str]:
+def shown(table: resources.ResourceList) -> dict[str, str]:
     return {name: str(amount) for name, amount in table.items()}
 
 
@@ -121,5 +121,5 @@ def test_the_recorded_class_stays() -> None:
 
 def test_init_steps_need_their_own_beside_the_sidecars_before_them() -> None:
     steps = [({"cpu": 1}, True), ({"cpu": 5}, False), ({"cpu": 2}, True), ({"cpu": 1}, False)]
-    assert resources.together([{"cpu": 1, "memory": 7}], steps) == {"cpu": 6, "memory": 7}
-    assert resources.together([{"cpu": 4}], steps) == {"cpu": 7}
+    assert resources.aggregate_containers([{"cpu": 1, "memory": 7}], steps) == {"cpu": 6, "memory": 7}
+    assert resources.aggregate_containers([{"cpu": 4}], steps) == {"cpu": 7}

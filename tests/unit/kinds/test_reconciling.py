@@ -1,7 +1,7 @@
 """Roles and bindings that are brought to what files say, exactly."""
 
 from apimachinery import Obj
-from kinds.rbac.reconciling import merged
+from kinds.rbac.reconciliation import merged
 
 PODS = {"apiGroups": [""], "resources": ["pods"], "verbs": ["get"]}
 STAFF = {"clusterRoleSelectors": [{"matchLabels": {"for": "staff"}}]}

@@ -8,7 +8,7 @@ import pytest
 
 from apimachinery import Obj
 from apimachinery.resources import ResourceInfo
-from kinds import writing
+from kinds import write_strategy
 from kinds.resources import RESOURCES, require
 
 POD = require("v1", "pods")
@@ -21,8 +21,8 @@ TEMPLATE = {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name":
 def new(info: ResourceInfo, body: Obj) -> Obj:
     obj = copy.deepcopy(body)
     obj.setdefault("metadata", {}).update(name="x", uid="u-1", **({"namespace": "d"} if info.namespaced else {}))
-    writing.apply_defaults(info, obj)
-    writing.prepare_create(info, obj, now=0.0)
+    write_strategy.apply_defaults(info, obj)
+    write_strategy.prepare_create(info, obj, now=0.0)
     return obj
 
 
@@ -34,7 +34,7 @@ def changed(info: ResourceInfo, old: Obj, change: Obj, subresource: str = "") ->
         for name in way:
             place = place.setdefault(name, {})
         place[last] = value
-    writing.prepare_subresource_update(info, subresource, obj, old, now=0.0)
+    write_strategy.prepare_subresource_update(info, subresource, obj, old, now=0.0)
     return obj
 
 
@@ -51,7 +51,7 @@ def test_profiles_in_annotations_are_put_where_kubelets_look() -> None:
     containers: list[Obj] = [{"name": "a"}, {"name": "b"}, {"name": "c", "securityContext": own}]
     shared = {"appArmorProfile": {"type": "RuntimeDefault"}}
     pod = {"metadata": {"annotations": annotations}, "spec": {"containers": containers, "securityContext": shared}}
-    warnings = writing.prepare_create(POD, pod)
+    warnings = write_strategy.prepare_create(POD, pod)
     tight = {"appArmorProfile": {"type": "Localhost", "localhostProfile": "tight"}}
     assert [one.get("securityContext") for one in containers] == [tight, None, own]
     assert warnings == [
@@ -204,6 +204,6 @@ def test_every_kind_is_written_without_trouble(info: ResourceInfo) -> None:
 def test_a_job_keeps_the_labels_of_its_pods_if_only_its_status_is_sent() -> None:
     old = new(JOB, {"spec": {"template": TEMPLATE}})
     sent: Obj = {"metadata": {"name": "x"}, "spec": {}, "status": {"active": 1}}
-    writing.prepare_subresource_update(JOB, "status", sent, old)
-    writing.finish(JOB, sent)
+    write_strategy.prepare_subresource_update(JOB, "status", sent, old)
+    write_strategy.finish(JOB, sent)
     assert sent["metadata"]["labels"] == old["spec"]["template"]["metadata"]["labels"]

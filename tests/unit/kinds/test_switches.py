@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from apimachinery.schema import facts, type_of
+from apimachinery.schema import field_tags, type_of
 from kinds.resources import RESOURCES
-from kinds.switches import served
+from kinds.runtime_config import served
 
 
 @pytest.mark.parametrize(
@@ -31,4 +31,4 @@ def test_every_kind_that_can_be_switched_on_has_a_type_with_numbers_for_protobuf
     for info in added:
         node = type_of(*info.gvk)
         assert node is not None
-        assert facts.of(node.name), info
+        assert field_tags.of(node.name), info

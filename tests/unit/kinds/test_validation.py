@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from apimachinery import Obj
-from kinds import validation, writing
+from kinds import validation, write_strategy
 from kinds.resources import RESOURCES, require
 from tests.unit.kinds.written import created, merged, new, updated
 
@@ -352,7 +352,7 @@ def resized(body: Obj, change: Obj) -> list[str]:
     old = new(POD, body)
     old["metadata"]["resourceVersion"] = "1"
     obj = merged(copy.deepcopy(old), change)
-    writing.prepare_subresource_update(POD, "resize", obj, old)
+    write_strategy.prepare_subresource_update(POD, "resize", obj, old)
     return [str(error) for error in validation.validate_subresource_update(POD, "resize", obj, old)]
 
 
@@ -473,7 +473,7 @@ def test_service_becoming_external_drops_its_address() -> None:
     old = new(SERVICE, service(clusterIP="10.96.0.5"))
     obj = merged(copy.deepcopy(old), {"spec": {"type": "ExternalName", "externalName": "a.example", "ports": None}})
     old["metadata"]["resourceVersion"] = obj["metadata"]["resourceVersion"] = "1"
-    writing.prepare_update(SERVICE, obj, old)
+    write_strategy.prepare_update(SERVICE, obj, old)
     assert "clusterIP" not in obj["spec"]
     assert [str(error) for error in validation.validate_update(SERVICE, obj, old)] == []
 

@@ -9,7 +9,7 @@ import pytest
 
 from apimachinery import Obj
 from apimachinery.cel.environment import Budget
-from apimachinery.cel.errors import OutOfBudget
+from apimachinery.cel.errors import OutOfBudgetError
 from kinds import validation
 from kinds.resource import selectors
 from kinds.resources import require
@@ -191,13 +191,13 @@ def test_allocations_name_requests_and_reports_name_allocated_devices() -> None:
 
 def test_few_long_expressions_are_kept(monkeypatch: pytest.MonkeyPatch) -> None:
     """A compiled one takes 140 times the memory of its text."""
-    monkeypatch.setattr(selectors, "KEPT_CHARACTERS", 100)
-    programs = selectors.Programs()
+    monkeypatch.setattr(selectors, "MAX_CACHED_CHARACTERS", 100)
+    programs = selectors.ProgramCache()
     first, second = "true".ljust(60), "false".ljust(60)
     for text in (first, second):
         programs.get(text, None)
     assert programs.get(second, Budget(0)), "no cost, as it is compiled"
-    with pytest.raises(OutOfBudget):
+    with pytest.raises(OutOfBudgetError):
         programs.get(first, Budget(0))
 
 
@@ -238,5 +238,5 @@ def test_ranges_of_shared_capacity(default: str, span: Obj, complaints: list[str
     ],
 )
 def test_what_an_expression_chooses(text: str, chosen: bool) -> None:
-    assert selectors.complaint(text) == ""
+    assert selectors.selector_error(text) == ""
     assert selectors.selects(text, "x.dev", {"fast": {"bool": True}, "size": {"int": 2}}, {}, False) is chosen

@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from apimachinery import Obj
 from apimachinery.decode import decode_value
-from kinds import validation, writing
+from kinds import validation, write_strategy
 from kinds.resources import require
 from tests.unit.kinds.written import created, merged, new, updated
 
@@ -139,7 +139,7 @@ def test_what_may_stand_at_the_root_of_a_schema_with_a_status(field: str, value:
         sent = decode_value(CRD, body).obj
         found = created(CRD, sent)
         assert [one.endswith(_AT_ROOT) for one in found] == ([True] if is_refused and subresources else [])
-        writing.finish(CRD, sent, is_new=True)
+        write_strategy.finish(CRD, sent, is_new=True)
         assert sent["spec"]["versions"][0]["schema"]["openAPIV3Schema"].get(field) in (
             None,
             value if value == 0 else {},

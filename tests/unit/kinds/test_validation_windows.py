@@ -6,11 +6,11 @@ import pytest
 
 from apimachinery import Obj
 from apimachinery.fields import SPEC
-from kinds.parts.field_rules import TypeRules
-from kinds.podspec import storage_systems, windows
+from kinds.parts.field_rules import TypeValidator
+from kinds.podspec import in_tree_volumes, windows
 from kinds.podspec.validation import each_container
 
-_of_volumes = TypeRules("core.v1.PersistentVolumeSpec", storage_systems.PARTS)
+_of_volumes = TypeValidator("core.v1.PersistentVolumeSpec", in_tree_volumes.PARTS)
 
 
 @pytest.mark.parametrize(
@@ -76,4 +76,4 @@ def test_volumes_of_systems_that_are_gone(kind: str, source: Obj, fields: list[s
 
 def test_the_secret_of_a_pods_volume_is_in_its_own_namespace() -> None:
     cinder = {"volumeID": "a", "secretRef": {"name": "b"}}
-    assert TypeRules("core.v1.Volume", storage_systems.PARTS)({"name": "v", "cinder": cinder}, SPEC) == []
+    assert TypeValidator("core.v1.Volume", in_tree_volumes.PARTS)({"name": "v", "cinder": cinder}, SPEC) == []

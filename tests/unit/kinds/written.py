@@ -6,7 +6,7 @@ import copy
 
 from apimachinery import Obj
 from apimachinery.resources import ResourceInfo
-from kinds import validation, writing
+from kinds import validation, write_strategy
 
 
 def new(info: ResourceInfo, body: Obj) -> Obj:
@@ -17,8 +17,8 @@ def new(info: ResourceInfo, body: Obj) -> Obj:
     meta.setdefault("uid", "u-1")
     if info.namespaced:
         meta.setdefault("namespace", "default")
-    writing.apply_defaults(info, obj)
-    writing.prepare_create(info, obj, now=0.0)
+    write_strategy.apply_defaults(info, obj)
+    write_strategy.prepare_create(info, obj, now=0.0)
     return obj
 
 
@@ -31,7 +31,7 @@ def updated(info: ResourceInfo, body: Obj, change: Obj) -> list[str]:
     old = new(info, body)
     old["metadata"]["resourceVersion"] = "1"
     obj = merged(copy.deepcopy(old), change)
-    writing.prepare_update(info, obj, old)
+    write_strategy.prepare_update(info, obj, old)
     return [str(error) for error in validation.validate_update(info, obj, old)]
 
 

@@ -21,18 +21,18 @@ import httpx
 from component_base.clock import SystemClock
 from kube_proxy.http.haproxy import HaproxySetup
 from kube_proxy.http.process import HaproxyProcess, worker_identity
-from kube_proxy.http.service import HttpProxy, published
+from kube_proxy.http.service import HttpProxy, route_secrets_informer
 from kube_proxy.views import EndpointSlice
-from kubeclient.agreements.routes import (
-    BackendShare,
+from kubeclient.contracts.routes import (
     ProxyListener,
     RouteBackend,
     RouteRule,
     RoutesDocument,
-    Site,
+    VirtualHost,
+    WeightedBackend,
     pack,
 )
-from kubeclient.informer import Informers
+from kubeclient.informer import InformerFactory
 from kubeclient.rest import WatchEvent
 from tests.integration.ports import free_ports
 from tests.unit.kubeclient.memory_api import MemoryApi
@@ -116,8 +116,8 @@ class Outside:
         clock, client = SystemClock(), MemoryApi().client()
         self.folder = folder
         self.http, self.https = free_ports(2)
-        self.informers = Informers(client, clock)
-        self.secrets = published(client, clock)
+        self.informers = InformerFactory(client, clock)
+        self.secrets = route_secrets_informer(client, clock)
         self.process = HaproxyProcess(folder)
         place = HaproxySetup(str(folder), 1, *worker_identity())
         self.proxy = HttpProxy(self.secrets, self.informers, self.process, place, clock)
@@ -147,7 +147,7 @@ class Outside:
         }
         self.apply(self.informers.of(SLICES, EndpointSlice), piece)
 
-    def publish(self, *sites: Site, name: str = "x.web", event: str = "MODIFIED", **fields: Any) -> None:
+    def publish(self, *sites: VirtualHost, name: str = "x.web", event: str = "MODIFIED", **fields: Any) -> None:
         """On the ports for http and https."""
         listener = ProxyListener(self.http, sites=sites, tls_port=self.https, **fields)
         self.listen(listener, name=name, event=event)
@@ -198,7 +198,7 @@ class Outside:
 
 def to(service: str | RouteBackend, path: str = "", kind: str = "prefix", **fields: Any) -> RouteRule:
     backend = RouteBackend("x", service) if isinstance(service, str) else service
-    return RouteRule(path, kind, shares=(BackendShare(backend),), **fields)
+    return RouteRule(path, kind, shares=(WeightedBackend(backend),), **fields)
 
 
-WEB = Site("", (to("web"),))
+WEB = VirtualHost("", (to("web"),))

@@ -9,9 +9,9 @@ from typing import Any, NamedTuple
 import msgspec
 
 from kube_proxy.policies import table
-from kube_proxy.policies.pods import Pods
+from kube_proxy.policies.pods import PodIPTracker
 from kube_proxy.policies.views import NetworkPolicy, PodAddress
-from kube_proxy.rules.base import Network
+from kube_proxy.rules.base import NetworkConfig
 from kube_proxy.rules.ruleset import Ruleset
 from tests.unit.kube_proxy.reachability import NAMESPACE, Step, address
 
@@ -35,9 +35,9 @@ class Node:
     def __init__(self, name: str, one_node: bool) -> None:
         self.name = name
         self._one_node = one_node
-        network = Network(name)
+        network = NetworkConfig(name)
         self.draft = table.prepare(network)
-        self.pods = Pods(self.draft, network)
+        self.pods = PodIPTracker(self.draft, network)
         self.pods.peers.label("x", {NAMESPACE: "x"})
         self.pods.peers.label("y", {NAMESPACE: "y"})
         self.pods.peers.label("z", {NAMESPACE: "z"})

@@ -17,7 +17,7 @@ from controller_manager.gateway.kinds import ROOT
 from controller_manager.ingress.controller import IngressController
 from controller_manager.ingress.routing import CLASSES, INGRESSES
 from kube_proxy.views import EndpointSlice
-from kubeclient.agreements import routes
+from kubeclient.contracts import routes
 from tests.unit.controller_manager.caches import VIEWS
 from tests.unit.controller_manager.world import World, merge
 from tests.unit.kube_proxy.outside import SLICES, Outside, Server
@@ -65,7 +65,7 @@ class Tenants(World):
         gateway = gateways.GatewayController(
             informers, self.caches.api.client(), self.caches.clock, is_shared=self._is_shared
         )
-        paths = {name: f"{ROOT}/{name}" for name in gateways.FIRST | gateways.MORE}
+        paths = {name: f"{ROOT}/{name}" for name in gateways.ALWAYS_WATCHED | gateways.MORE}
         task: Any = None
         for name, path in (paths | {gateways.CONFIG_MAPS: gateways.CONFIG_MAPS}).items():
             gateway._late[name], gateway.running[name] = informers.of(path, VIEWS[path]), task
@@ -149,8 +149,8 @@ class Tenants(World):
         for secret in self.published().values():
             document = {"listeners": json.loads(base64.b64decode(secret["data"]["routes"]))["listeners"]}
             change: dict[str, Any] = {"data": {"routes": base64.b64encode(json.dumps(document).encode()).decode()}}
-            if gateways.MADE in secret["metadata"]["annotations"]:
-                change["metadata"] = {"annotations": {gateways.MADE: "earlier"}}
+            if gateways.APPLIED_ANNOTATION in secret["metadata"]["annotations"]:
+                change["metadata"] = {"annotations": {gateways.APPLIED_ANNOTATION: "earlier"}}
             self.put(SECRETS, merge(secret, change))
 
     async def sync(self) -> None:

@@ -8,8 +8,8 @@ import ssl
 import pytest
 
 from component_base.pki import Usage
-from kubeclient.agreements.nginx import PREFIX, Annotations
-from kubeclient.agreements.routes import ClientCheck, RouteBackend, Site, SiteCertificate
+from kubeclient.contracts.nginx import PREFIX, NginxAnnotations
+from kubeclient.contracts.routes import ClientCertValidation, RouteBackend, SiteCertificate, VirtualHost
 from tests.unit.kube_proxy import test_http_tls as tls
 from tests.unit.kube_proxy.outside import Outside, Server, to
 from tests.unit.kube_proxy.tenants import SERVICES, Tenants, listener, nginx
@@ -204,7 +204,7 @@ async def test_annotations_and_paths_never_become_configuration(tenants: Tenants
 
 
 def test_booleans_are_spelled_as_for_ingress_nginx() -> None:
-    annotations = Annotations("a/b", nginx(use_regex="True", force_ssl_redirect="1"), False, lambda key: {}, set())
+    annotations = NginxAnnotations("a/b", nginx(use_regex="True", force_ssl_redirect="1"), False, lambda key: {}, set())
     assert (annotations.is_expression("/"), annotations.moves(False), annotations.complaints) == (True, True, [])
 
 
@@ -231,7 +231,7 @@ def client(version: ssl.TLSVersion) -> ssl.SSLContext:
 
 
 async def test_a_client_is_verified_by_the_ca_of_the_listener_that_serves_it(outside: Outside) -> None:
-    ours, theirs = (ClientCheck(ca.certificate_pem.decode()) for ca in (tls.CLIENTS, tls.STRANGERS))
+    ours, theirs = (ClientCertValidation(ca.certificate_pem.decode()) for ca in (tls.CLIENTS, tls.STRANGERS))
     overlapping = (SiteCertificate(tls.pem("b.test"), ("b.test", "x.a.test")),)
     outside.serve("web", "web")
     outside.listen(
@@ -267,7 +267,7 @@ async def test_no_cbc_suites_towards_clients_or_applications(outside: Outside) -
     context.set_ciphers("ECDHE-ECDSA-AES128-SHA256:ECDHE+AESGCM")  # prefers CBC, if that is offered
     server = outside.servers["web"] = Server("web", context)
     outside.serve("web", "web")
-    outside.publish(Site("", (to(RouteBackend("x", "web", protocol="https")),)))
+    outside.publish(VirtualHost("", (to(RouteBackend("x", "web", protocol="https")),)))
     await outside.proxy.sync()
     assert await outside.who("a.test") == "web"
     connection = server.connections[0]
@@ -297,7 +297,7 @@ async def test_a_certificate_that_expires_in_use_raises_one_event(tenants: Tenan
 @pytest.mark.parametrize(("headers", "is_closed"), [("X-User,", False), (",X-User, ,", False), ("X-User;X-Role", True)])
 def test_a_typo_does_not_let_clients_set_the_headers_of_auth_url(headers: str, is_closed: bool) -> None:
     given = nginx(auth_url="http://auth.a.svc/", auth_response_headers=headers)
-    annotations = Annotations("a/app", given, True, lambda key: {}, set())
+    annotations = NginxAnnotations("a/app", given, True, lambda key: {}, set())
     assert annotations.is_closed is is_closed
     filters = annotations.rule("", "prefix", RouteBackend("a", "app", ""), False).filters
     assert filters
@@ -308,7 +308,7 @@ def test_a_typo_does_not_let_clients_set_the_headers_of_auth_url(headers: str, i
 
 @pytest.mark.parametrize("family", ["0.0.0.0/0", "::/0"])
 def test_allowing_one_address_family_does_not_allow_the_other(family: str) -> None:
-    annotations = Annotations("a/app", nginx(allowlist_source_range=family), True, lambda key: {}, set())
+    annotations = NginxAnnotations("a/app", nginx(allowlist_source_range=family), True, lambda key: {}, set())
     filters = annotations.rule("", "prefix", RouteBackend("a", "app", ""), False).filters
     assert filters
     assert filters.admission

@@ -7,14 +7,14 @@ from typing import Any
 import msgspec
 import pytest
 
-from kube_proxy.http.haproxy import arrange
+from kube_proxy.http.haproxy import assign_slots
 from kube_proxy.http.process import HaproxyProcess
 from kube_proxy.http.tables import tables
 from kube_proxy.policies.views import NetworkPolicy, PodAddress, PodMeta
-from kube_proxy.rules.base import Network
+from kube_proxy.rules.base import NetworkConfig
 from kube_proxy.rules.service_map import Endpoint, ServicePort
 from kube_proxy.rules.services import ServiceRules
-from kubeclient.agreements.routes import ProxyListener, RoutesDocument, Site, SiteCertificate
+from kubeclient.contracts.routes import ProxyListener, RoutesDocument, SiteCertificate, VirtualHost
 from tests.steps import Counted, lines_run
 from tests.unit.controller_manager.test_traffic_growth import Work, ips
 from tests.unit.kube_proxy.policy_world import Node
@@ -23,13 +23,13 @@ from tests.unit.kube_proxy.policy_world import Node
 def a_load_balancer_on_all_nodes(count: int) -> Work:
     pods = (Endpoint("10.244.0.1", 80),)
     port = ServicePort("x", "web", "", "tcp", 80, "10.96.0.9", load_balancer_ips=tuple(ips(count)), endpoints=pods)
-    rules = ServiceRules(Network("n"))
+    rules = ServiceRules(NetworkConfig("n"))
     return lambda: rules.put("x/web", [port])
 
 
 def endpoints_behind_an_ingress(count: int) -> Work:
-    before, targets = arrange((), ips(count)), ips(count + 1)
-    return lambda: arrange(before, targets)
+    before, targets = assign_slots((), ips(count)), ips(count + 1)
+    return lambda: assign_slots(before, targets)
 
 
 def peers_that_share_their_first_label(count: int) -> Work:
@@ -50,11 +50,11 @@ def tables_of(listeners: list[ProxyListener]) -> Work:
 
 
 def gateways_with_ports_of_their_own(count: int) -> Work:
-    return tables_of([ProxyListener(number, sites=(Site(f"h{number}"),)) for number in range(count)])
+    return tables_of([ProxyListener(number, sites=(VirtualHost(f"h{number}"),)) for number in range(count)])
 
 
 def listeners_of_one_port(count: int) -> Work:
-    return tables_of([ProxyListener(80, host=host, sites=(Site(host),)) for host in ips(count)])
+    return tables_of([ProxyListener(80, host=host, sites=(VirtualHost(host),)) for host in ips(count)])
 
 
 class Appended(tuple[Any, ...]):

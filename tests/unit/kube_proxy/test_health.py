@@ -6,7 +6,7 @@ import socket
 import httpx
 import pytest
 
-from kube_proxy.health import ServiceHealth, proxy_health
+from kube_proxy.health import ServiceHealthServer, proxy_health
 from kube_proxy.rules.service_map import Endpoint, ServicePort
 from tests.integration.ports import free_ports
 from tests.manual_clock import ManualClock
@@ -36,7 +36,7 @@ async def test_a_load_balancer_sends_requests_while_any_port_of_the_service_has_
         ServicePort("x", "web", name, "tcp", 80, "10.96.0.5", health_check_node_port=number, endpoints=endpoints)
         for name, endpoints in (("web", pods), ("admin", ()))
     )
-    health = ServiceHealth(lambda: True, "127.0.0.1")
+    health = ServiceHealthServer(lambda: True, "127.0.0.1")
     async with httpx.AsyncClient() as client:
         for ports, code, count in (([web, web, admin], 200, 1), ([admin], 503, 0)):
             await health.update(ports)
@@ -48,7 +48,7 @@ async def test_a_load_balancer_sends_requests_while_any_port_of_the_service_has_
 
 async def test_both_ip_families_may_open_and_close_ports_at_once(caplog: pytest.LogCaptureFixture) -> None:
     ports = [ServicePort("x", f"s{n}", "", "tcp", 80, "10.96.0.5", health_check_node_port=n) for n in free_ports(4)]
-    health = ServiceHealth(lambda: True, "127.0.0.1")
+    health = ServiceHealthServer(lambda: True, "127.0.0.1")
     for wanted in (ports, []):
         await asyncio.gather(*(health.update(wanted, v6) for v6 in (False, True)))
     assert not caplog.records

@@ -19,16 +19,16 @@ import pytest
 
 from component_base.pki import CertificateAuthority, Usage
 from kube_proxy.http import haproxy
-from kube_proxy.http.process import FilesRefused, HaproxyProcess, ProxyError, worker_identity
+from kube_proxy.http.process import HaproxyProcess, InvalidConfigError, ProxyError, worker_identity
 from kube_proxy.http.tables import text
 from kube_proxy.views import EndpointSlice
-from kubeclient.agreements.routes import (
+from kubeclient.contracts.routes import (
     ABSENT,
     ProxyListener,
     RouteBackend,
     RoutesDocument,
-    Site,
     SiteCertificate,
+    VirtualHost,
 )
 from tests.unit.kube_proxy.outside import SLICES, WEB, Outside, Server, to
 from tests.waiting import SECONDS, until
@@ -48,14 +48,14 @@ async def test_hosts_and_paths_are_matched_as_the_specification_says(outside: Ou
         "": (("/any", "any", "prefix"),),
     }
     sites = [
-        Site(
+        VirtualHost(
             host,
             tuple(sorted((to(service, path, kind) for path, service, kind in found), key=lambda rule: rule.rank)),
             one_label=host.startswith("*"),
         )
         for host, found in routes.items()
     ]
-    sites.append(Site("", (to(ABSENT, "/any/gone"),)))
+    sites.append(VirtualHost("", (to(ABSENT, "/any/gone"),)))
     for found in routes.values():
         for _, service, _ in found:
             outside.serve(service, service)
@@ -129,7 +129,7 @@ async def test_new_endpoints_are_told_to_the_running_process(outside: Outside) -
 async def test_new_routes_to_known_services_are_told_to_the_running_process(outside: Outside) -> None:
     outside.serve("web", "web")
     outside.serve("new", "new")
-    outside.publish(Site("a.com", (to("new", "/new"), to("web"))), Site("", (to("web", "/any"),)))
+    outside.publish(VirtualHost("a.com", (to("new", "/new"), to("web"))), VirtualHost("", (to("web", "/any"),)))
     await outside.proxy.sync()
     steps = [
         ((to("new", "/new"), to("web")), {"/": "web", "/new": "new"}),
@@ -139,11 +139,11 @@ async def test_new_routes_to_known_services_are_told_to_the_running_process(outs
     load, loads = outside.process.load, []
     outside.process.load = lambda: loads.append(1) or load()  # type: ignore[method-assign,func-returns-value]
     for rules, expected in steps:
-        outside.publish(Site("b.com", rules), name="x.b")
+        outside.publish(VirtualHost("b.com", rules), name="x.b")
         await outside.proxy.sync()
         assert {path: await outside.who("b.com", path) for path in expected} == expected
     assert not loads
-    outside.publish(Site("b.com", (to("new", "/a;b"),)), name="x.b")
+    outside.publish(VirtualHost("b.com", (to("new", "/a;b"),)), name="x.b")
     await outside.proxy.sync()
     assert loads, "a semicolon would begin another command"
     await outside.who("b.com")  # the open connection gets this answer from the old worker
@@ -173,7 +173,7 @@ async def test_endpoints_change_while_new_files_are_read(outside: Outside, monke
         await load()
 
     monkeypatch.setattr(outside.process, "load", slow)
-    outside.publish(WEB, Site("*.foo.com", (to("web"),)))
+    outside.publish(WEB, VirtualHost("*.foo.com", (to("web"),)))
     loading = asyncio.ensure_future(outside.proxy.sync())
     await asyncio.sleep(0)
     outside.serve("web", "two")
@@ -193,7 +193,7 @@ async def test_a_connection_that_was_idle_during_changes_of_files_is_led_to_the_
     async with httpx.AsyncClient(trust_env=False) as idle:
         address = f"http://127.0.0.1:{outside.http}/"
         assert (await idle.get(address)).json()["name"] == "0"
-        outside.publish(WEB, Site("*.foo.com", (to("web"),)))
+        outside.publish(WEB, VirtualHost("*.foo.com", (to("web"),)))
         await outside.proxy.sync()
         for names in (range(6), range(6, 9), range(9, 12)):  # six need more places, and new files for them
             outside.serve("web", *(str(names[number % len(names)]) for number in range(6)))
@@ -222,7 +222,7 @@ async def test_a_web_socket_outlives_a_change_of_the_routes(outside: Outside) ->
     server = await asyncio.start_server(echo, "127.0.0.1", 0)
     outside.endpoint("chat", server.sockets[0].getsockname()[1])
     outside.serve("web", "web")
-    outside.publish(Site("", (to("chat", "/chat"),)))
+    outside.publish(VirtualHost("", (to("chat", "/chat"),)))
     await outside.proxy.sync()
     assert await outside.who("foo.com") == "404"
     reader, writer = await asyncio.open_connection("127.0.0.1", outside.http)
@@ -242,13 +242,13 @@ async def test_open_connections_do_not_keep_any_number_of_old_workers(
     outside: Outside, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(haproxy, "MAX_RELOADS", 1)
-    outside.publish(Site("*.0.com", (to("web"),)))
+    outside.publish(VirtualHost("*.0.com", (to("web"),)))
     await outside.proxy.sync()
     assert await outside.who("foo.com") == "404"
     reader, writer = await asyncio.open_connection("127.0.0.1", outside.http)
     writer.write(b"GET / HTTP/1.1\r\n")  # a request that never ends
     for number in range(1, 4):
-        outside.publish(Site(f"*.{number}.com", (to("web"),)))
+        outside.publish(VirtualHost(f"*.{number}.com", (to("web"),)))
         await outside.proxy.sync()
     async with asyncio.timeout(20):
         with contextlib.suppress(ConnectionResetError):
@@ -285,7 +285,7 @@ async def test_grpc_calls_pass_with_their_streams_and_trailers(outside: Outside)
     handlers["Fail"] = grpc.unary_unary_rpc_method_handler(fail)
     server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler("test.Counter", handlers)])
     outside.endpoint("rpc", server.add_insecure_port("127.0.0.1:0"))
-    outside.publish(Site("", (to(RouteBackend("x", "rpc", protocol="h2c"), "/test.Counter"),)))
+    outside.publish(VirtualHost("", (to(RouteBackend("x", "rpc", protocol="h2c"), "/test.Counter"),)))
     await outside.proxy.sync()
     await server.start()
     async with grpc.aio.insecure_channel(f"127.0.0.1:{outside.http}") as channel:
@@ -348,10 +348,10 @@ async def test_documents_that_haproxy_cannot_have_keep_no_other_away(outside: Ou
     outside.publish(WEB, name="x.host", certificates=(SiteCertificate("x", ("a b",)),))
     outside.publish(WEB, name="x.key", certificates=(SiteCertificate("x", ("foo.com",)),))
     for host in ("bar.com", "baz.com"):
-        outside.publish(Site(host, (to("web"),)), name=host)
+        outside.publish(VirtualHost(host, (to("web"),)), name=host)
     await outside.proxy.sync()
     assert [await outside.who(host) for host in ("foo.com", "bar.com", "baz.com")] == ["404", "web", "web"]
-    outside.publish(Site("foo.com", (to("web"),)), name="x.key")
+    outside.publish(VirtualHost("foo.com", (to("web"),)), name="x.key")
     await outside.proxy.sync()
     await outside.until("foo.com", "web")
 
@@ -362,13 +362,13 @@ async def test_no_document_is_blamed_while_haproxy_refuses_all_files(
     """As when the host is short of memory, or its libraries are being upgraded."""
 
     async def refuse(process: HaproxyProcess) -> None:
-        raise FilesRefused("haproxy refuses its files")
+        raise InvalidConfigError("haproxy refuses its files")
 
     outside.serve("web", "web")
     outside.publish(WEB)
     with monkeypatch.context() as patch:
         patch.setattr(HaproxyProcess, "check", refuse)
-        with pytest.raises(FilesRefused):
+        with pytest.raises(InvalidConfigError):
             await outside.proxy.sync()
     await outside.proxy.sync()
     assert outside.runs()
@@ -382,7 +382,7 @@ async def test_a_port_that_another_program_uses_keeps_no_other_away(outside: Out
         outside.listen(*(ProxyListener(port, sites=(WEB,)) for port in (taken, outside.http)))
         await outside.proxy.sync()
         assert await outside.who("foo.com") == "web"
-        outside.listen(*(ProxyListener(port, sites=(WEB, Site("a.com"))) for port in (taken, outside.http)))
+        outside.listen(*(ProxyListener(port, sites=(WEB, VirtualHost("a.com"))) for port in (taken, outside.http)))
         await outside.proxy.sync()
         assert await outside.who("foo.com") == "web"
     outside.listen(*(ProxyListener(port, sites=(WEB,)) for port in (taken, outside.http)))
@@ -408,7 +408,7 @@ async def test_what_is_told_before_a_port_turns_out_to_be_taken_does_not_stay(
 
     outside.serve("web", *names[:2])
     with socket.create_server(("127.0.0.1", 0)) as other:
-        for sites in ((WEB,), (WEB, Site("a.com"))):
+        for sites in ((WEB,), (WEB, VirtualHost("a.com"))):
             outside.listen(*(ProxyListener(port, sites=sites) for port in (other.getsockname()[1], outside.http)))
             await outside.proxy.sync()
             monkeypatch.setattr(outside.process, "load", late)
@@ -457,20 +457,22 @@ def test_a_new_endpoint_is_told_before_the_old_one_ends() -> None:
     new, old = ["s1 addr 10.0.0.2 port 80", "s1 state ready"], ["s0 state maint"]
     for other, expected in ("", new + old), ("10.0.0.3:80", old + new):
         servers = [{"web": ("10.0.0.1:80", "", other)}, {"web": ("", "10.0.0.2:80", other)}]
-        before = haproxy.Files(servers=servers[0])
+        before = haproxy.HaproxyConfig(servers=servers[0])
         told = haproxy.commands(before, replace(before, servers=servers[1])) or []
         assert [line.partition("/")[2] for line in told] == expected
 
 
 def test_targets_keep_their_places() -> None:
-    slots = haproxy.arrange((), ["a", "b", "c"])
+    slots = haproxy.assign_slots((), ["a", "b", "c"])
     assert slots == ("a", "b", "c", "")
-    assert haproxy.arrange(slots, ["c", "d"]) == ("", "", "c", "d")
-    assert haproxy.arrange(("", "", "c", "d"), ["d", "e"]) == ("e", "", "", "d"), "the places go round"
-    assert haproxy.arrange(slots, ["d", "e"]) == ("", "", "", "d", "e", "", "", ""), "none takes another's place"
-    grown = haproxy.arrange(slots, list("abcde"))
+    assert haproxy.assign_slots(slots, ["c", "d"]) == ("", "", "c", "d")
+    assert haproxy.assign_slots(("", "", "c", "d"), ["d", "e"]) == ("e", "", "", "d"), "the places go round"
+    assert haproxy.assign_slots(slots, ["d", "e"]) == ("", "", "", "d", "e", "", "", ""), "none takes another's place"
+    grown = haproxy.assign_slots(slots, list("abcde"))
     assert grown == ("a", "b", "c", "d", "e", "", "", "")
-    assert haproxy.arrange(grown, list("bcde")) == ("", "b", "c", "d", "e", "", "", ""), "the end of a roll-out is told"
+    assert haproxy.assign_slots(grown, list("bcde")) == ("", "b", "c", "d", "e", "", "", ""), (
+        "the end of a roll-out is told"
+    )
 
 
 async def test_what_the_last_worker_was_to_hear_does_not_stay_with_the_next(
@@ -498,7 +500,7 @@ async def test_what_the_last_worker_was_to_hear_does_not_stay_with_the_next(
 
     monkeypatch.setattr(outside.process, "check", check)
     monkeypatch.setattr(outside.process, "tell", late)
-    outside.publish(WEB, Site("*.a.com", (to("web"),)))
+    outside.publish(WEB, VirtualHost("*.a.com", (to("web"),)))
     await outside.proxy.sync()
     assert {await outside.who("foo.com") for _ in range(12)} == set(names[3:])
 
@@ -516,7 +518,7 @@ async def test_no_request_fails_while_endpoints_and_routes_change(
     for informer in (outside.secrets, outside.informers.of(SLICES, EndpointSlice)):
         informer.synced.set()
     outside.serve("web", "0", "1")
-    outside.publish(Site("foo.com", (to("web"),)))
+    outside.publish(VirtualHost("foo.com", (to("web"),)))
     sync, is_changing = outside.proxy.sync, False
 
     async def noted() -> None:
@@ -555,7 +557,7 @@ async def test_no_request_fails_while_endpoints_and_routes_change(
         await asyncio.to_thread(outside.servers[str(number - 2)].end)
         if number % 2 == 0:  # by turns the running process is told, or has to read its files
             wildcard = f"*.{number}.com" if number % 4 == 0 else "*.0.com"
-            outside.publish(*(Site(host, (to("web"),)) for host in ("foo.com", f"{number}.com", wildcard)))
+            outside.publish(*(VirtualHost(host, (to("web"),)) for host in ("foo.com", f"{number}.com", wildcard)))
             async with asyncio.timeout(SECONDS):
                 while await outside.who(f"{number}.com") == "404":  # noqa: ASYNC110
                     await asyncio.sleep(0.01)

@@ -11,7 +11,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from component_base.processes import birth
+from component_base.processes import start_ticks
 from kube_proxy.entry import HTTP_PROXY_PID
 from kube_proxy.http.process import HaproxyProcess
 from skiff.cluster.phases import teardown
@@ -27,7 +27,7 @@ async def test_the_worker_ends_with_a_master_that_is_killed(outside: Outside) ->
     worker = int(await outside.process.worker())
     os.kill(outside.runs(), signal.SIGKILL)
     await outside.process.ended()
-    await until(lambda: not birth(worker))
+    await until(lambda: not start_ticks(worker))
 
 
 async def test_a_process_whose_id_cannot_be_noted_is_ended(outside: Outside, monkeypatch: pytest.MonkeyPatch) -> None:

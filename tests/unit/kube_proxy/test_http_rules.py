@@ -9,14 +9,13 @@ from typing import Any
 import httpx
 import pytest
 
-from kubeclient.agreements.routes import (
-    NOBODY,
-    BackendShare,
+from kubeclient.contracts.routes import (
+    INVALID_BACKEND,
     Cors,
     ErrorPages,
     HeaderChanges,
     Mirror,
-    PathChange,
+    PathRewrite,
     ProxyListener,
     Redirect,
     Retry,
@@ -24,8 +23,9 @@ from kubeclient.agreements.routes import (
     RouteFilters,
     RouteRule,
     RoutesDocument,
-    Site,
     ValueMatch,
+    VirtualHost,
+    WeightedBackend,
     pack,
 )
 from tests.unit.kube_proxy.outside import Outside, to
@@ -39,7 +39,7 @@ async def serve(outside: Outside, *rules: RouteRule, host: str = "") -> None:
         for share in rule.shares:
             if share.backend.service and share.backend.service not in outside.servers:
                 outside.serve(share.backend.service, share.backend.service)
-    outside.publish(Site(host, rules))
+    outside.publish(VirtualHost(host, rules))
     await outside.proxy.sync()
 
 
@@ -87,8 +87,12 @@ async def test_an_open_connection_is_served_after_the_time_for_its_requests_has_
 
 
 async def test_shares_get_requests_by_their_weight(outside: Outside) -> None:
-    shares = [BackendShare(RouteBackend("x", name), weight) for name, weight in (("a", 70), ("b", 30), ("c", 0))]
-    await serve(outside, RouteRule("/none"), RouteRule(shares=(*shares, BackendShare(NOBODY, 100)), request_timeout=9))
+    shares = [WeightedBackend(RouteBackend("x", name), weight) for name, weight in (("a", 70), ("b", 30), ("c", 0))]
+    await serve(
+        outside,
+        RouteRule("/none"),
+        RouteRule(shares=(*shares, WeightedBackend(INVALID_BACKEND, 100)), request_timeout=9),
+    )
     assert await outside.who("foo.com", "/none") == "500"
     found = await asyncio.gather(*(outside.who("foo.com") for _ in range(100)))
     counts = {name: found.count(name) for name in set(found)}
@@ -103,9 +107,9 @@ async def test_headers_hosts_and_paths_are_changed(outside: Outside) -> None:
     whole = RouteFilters(
         request=changes, response=HeaderChanges(add=(("x-new", "n"),), remove=("x-old",)), host="in.side"
     )
-    share = BackendShare(RouteBackend("x", "web"), filters=inner)
-    prefix, full = (RouteFilters(path=PathChange(kind, value)) for kind, value in (("prefix", "/"), ("full", "/all")))
-    groups = RouteFilters(path=PathChange("regex", r"/\2/\1"))
+    share = WeightedBackend(RouteBackend("x", "web"), filters=inner)
+    prefix, full = (RouteFilters(path=PathRewrite(kind, value)) for kind, value in (("prefix", "/"), ("full", "/all")))
+    groups = RouteFilters(path=PathRewrite("regex", r"/\2/\1"))
     await serve(
         outside,
         RouteRule("/headers", filters=whole, shares=(share,)),
@@ -139,7 +143,7 @@ async def test_headers_hosts_and_paths_are_changed(outside: Outside) -> None:
 async def test_a_younger_document_takes_no_path_from_an_older_one(outside: Outside) -> None:
     for name, day in (("new", 2), ("old", 1)):
         outside.serve(name, name)
-        data = pack(RoutesDocument((ProxyListener(outside.http, sites=(Site("", (to(name),)),)),)))
+        data = pack(RoutesDocument((ProxyListener(outside.http, sites=(VirtualHost("", (to(name),)),)),)))
         meta = {"name": name, "namespace": "n", "creationTimestamp": f"2026-01-0{day}T00:00:00Z"}
         outside.apply(outside.secrets, {"metadata": meta, "data": data})
     await outside.proxy.sync()
@@ -148,7 +152,7 @@ async def test_a_younger_document_takes_no_path_from_an_older_one(outside: Outsi
 
 async def test_a_line_break_in_a_value_begins_no_other_header(outside: Outside) -> None:
     value = "a\r\nx-other: b"
-    header, path = HeaderChanges(set=(("x-set", value),)), PathChange("full", f"/ HTTP/1.1\r\nx-set: {value}")
+    header, path = HeaderChanges(set=(("x-set", value),)), PathRewrite("full", f"/ HTTP/1.1\r\nx-set: {value}")
     await serve(
         outside,
         to("web", "/header", filters=RouteFilters(request=header, response=header)),
@@ -165,11 +169,11 @@ async def test_redirects_name_what_changes(outside: Outside) -> None:
         "/host": (Redirect(301, host="bar.com"), "http://bar.com:8080/host"),
         "/port": (Redirect(port=80), "http://foo.com/port"),
         "/other": (Redirect(308, "https", port=8443), "https://foo.com:8443/other"),
-        "/prefix": (Redirect(303, path=PathChange("prefix", "/new")), "http://foo.com:8080/new"),
-        "/full": (Redirect(307, path=PathChange("full", "/new")), "http://foo.com:8080/new"),
+        "/prefix": (Redirect(303, path=PathRewrite("prefix", "/new")), "http://foo.com:8080/new"),
+        "/full": (Redirect(307, path=PathRewrite("full", "/new")), "http://foo.com:8080/new"),
     }
     rules = tuple(RouteRule(path, filters=RouteFilters(redirect=one)) for path, (one, _) in wanted.items())
-    outside.listen(ProxyListener(outside.http, sites=(Site("", rules),), outside_port=8080))
+    outside.listen(ProxyListener(outside.http, sites=(VirtualHost("", rules),), outside_port=8080))
     await outside.proxy.sync()
     for path, (one, place) in wanted.items():
         answer = await outside.get("foo.com", f"{path}?q=1")
@@ -261,7 +265,7 @@ async def test_a_request_that_may_have_changed_something_is_not_sent_again(outsi
 async def test_two_applications_of_a_host_have_cookies_of_their_own(outside: Outside) -> None:
     outside.serve("a", "a1", "a2", "a3")
     outside.serve("b", "b1", "b2", "b3")
-    outside.publish(Site("foo.com", tuple(to(name, f"/{name}", cookie="stay") for name in "ab")))
+    outside.publish(VirtualHost("foo.com", tuple(to(name, f"/{name}", cookie="stay") for name in "ab")))
     await outside.proxy.sync()
     assert len({await outside.who("foo.com", f"/{name}/x") for _ in range(6) for name in "ab"}) == 2
 
@@ -271,7 +275,7 @@ async def test_only_the_most_specific_listener_gets_a_request(outside: Outside) 
     listeners = []
     for host, name in hosts.items():
         outside.serve(name, name)
-        listeners.append(ProxyListener(outside.http, host=host, sites=(Site("", (to(name, f"/{name}"),)),)))
+        listeners.append(ProxyListener(outside.http, host=host, sites=(VirtualHost("", (to(name, f"/{name}"),)),)))
     outside.listen(*listeners)
     await outside.proxy.sync()
     for host, name in (("bar.com", "any"), ("x.example.com", "wide"), ("x.foo.example.com", "narrow")):

@@ -17,20 +17,20 @@ from h2.events import RequestReceived
 from component_base.hosts import has_address
 from component_base.pki import CertificateAuthority, Usage
 from kube_proxy.http.tables import PATHS, tables
-from kube_proxy.http.tls import is_one_of
-from kubeclient.agreements.routes import (
-    NOBODY,
-    BackendShare,
+from kube_proxy.http.tls import matches_san
+from kubeclient.contracts.routes import (
+    INVALID_BACKEND,
     BackendTls,
-    ClientCheck,
+    ClientCertValidation,
     ProxyListener,
     Redirect,
     RouteBackend,
     RouteFilters,
     RouteRule,
     RoutesDocument,
-    Site,
     SiteCertificate,
+    VirtualHost,
+    WeightedBackend,
 )
 from tests.unit.kube_proxy.outside import WEB, Outside, Server, to
 
@@ -97,7 +97,9 @@ async def test_a_connection_for_one_listener_gets_nothing_of_another(outside: Ou
 async def test_ports_with_the_same_certificate_have_clients_of_their_own(outside: Outside) -> None:
     outside.serve("web", "web")
     both = (SiteCertificate(pem("a.org")),)
-    strict = listener(outside, "a.org", certificates=both, clients=ClientCheck(CLIENTS.certificate_pem.decode()))
+    strict = listener(
+        outside, "a.org", certificates=both, clients=ClientCertValidation(CLIENTS.certificate_pem.decode())
+    )
     outside.listen(strict, listener(outside, "a.org", port=outside.http, certificates=both))
     await outside.proxy.sync()
     assert (await ask(outside, "a.org"))[1] != "web"
@@ -107,8 +109,8 @@ async def test_ports_with_the_same_certificate_have_clients_of_their_own(outside
 
 async def test_clients_show_certificates_where_a_listener_asks_for_them(outside: Outside) -> None:
     outside.serve("web", "web")
-    check = ClientCheck(CLIENTS.certificate_pem.decode())
-    open_to_all = ClientCheck(CLIENTS.certificate_pem.decode(), required=False)
+    check = ClientCertValidation(CLIENTS.certificate_pem.decode())
+    open_to_all = ClientCertValidation(CLIENTS.certificate_pem.decode(), required=False)
     known, strange = (pem("me", authority, Usage.CLIENT) for authority in (CLIENTS, STRANGERS))
     strict = listener(outside, "strict.org", clients=check)
     outside.listen(strict, listener(outside, "open.org"))
@@ -130,9 +132,9 @@ async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> No
 
 
 async def test_one_port_has_every_kind_of_tls(outside: Outside) -> None:
-    def tcp(service: str) -> tuple[Site, ...]:
-        backend = RouteBackend("x", service, protocol="tcp") if service else NOBODY
-        return (Site("", (RouteRule(shares=(BackendShare(backend),)),)),)
+    def tcp(service: str) -> tuple[VirtualHost, ...]:
+        backend = RouteBackend("x", service, protocol="tcp") if service else INVALID_BACKEND
+        return (VirtualHost("", (RouteRule(shares=(WeightedBackend(backend),)),)),)
 
     context = identity(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), pem("inner.org"))
     own_tls = Server("own", context)
@@ -166,7 +168,7 @@ async def test_one_port_has_every_kind_of_tls(outside: Outside) -> None:
 async def test_two_ports_with_the_same_route_have_tls_of_their_own(outside: Outside, host: str) -> None:
     plain = await asyncio.start_server(echo, "127.0.0.1", 0)
     outside.endpoint("echo", plain.sockets[0].getsockname()[1])
-    sites = (Site(host, (to(RouteBackend("x", "echo", protocol="tcp")),)),)
+    sites = (VirtualHost(host, (to(RouteBackend("x", "echo", protocol="tcp")),)),)
     passed = ProxyListener(outside.http, "tcp", "pass", sites=sites)
     outside.listen(passed, listener(outside, "", protocol="tcp", sites=sites))
     await outside.proxy.sync()
@@ -192,7 +194,7 @@ async def test_the_name_in_an_applications_certificate_is_checked(outside: Outsi
         "/none": BackendTls("inner.org", right, client, ("other.org", "spiffe://other.org/own")),
         "/stranger": BackendTls("inner.org", wrong, client, ("inner.org", "other.org")),
     }
-    outside.publish(Site("", tuple(to(RouteBackend("x", "own", tls=tls), path) for path, tls in kinds.items())))
+    outside.publish(VirtualHost("", tuple(to(RouteBackend("x", "own", tls=tls), path) for path, tls in kinds.items())))
     await outside.proxy.sync()
     found = await asyncio.gather(*(outside.who("foo.com", path) for path in kinds))
     assert dict(zip(kinds, found, strict=True)) == {
@@ -224,7 +226,7 @@ async def test_an_application_gets_web_sockets_over_http_1(outside: Outside) -> 
     context.set_alpn_protocols(["h2", "http/1.1"])
     server = await asyncio.start_server(serve, "127.0.0.1", 0, ssl=context)
     outside.endpoint("own", server.sockets[0].getsockname()[1])
-    outside.publish(Site("", (to(RouteBackend("x", "own", protocol="https")),)))
+    outside.publish(VirtualHost("", (to(RouteBackend("x", "own", protocol="https")),)))
     await outside.proxy.sync()
     assert (await outside.get("foo.com")).status_code == 200
     reader, writer = await asyncio.open_connection("127.0.0.1", outside.http)
@@ -239,7 +241,7 @@ async def test_an_application_gets_web_sockets_over_http_1(outside: Outside) -> 
 async def test_hosts_with_listeners_of_their_own_need_no_lua_and_stay_apart(outside: Outside) -> None:
     outside.serve("web", "web")
     hosts = "one.org", "two.org"
-    outside.listen(*(listener(outside, host, sites=(Site(host, (to("web"),)),)) for host in hosts))
+    outside.listen(*(listener(outside, host, sites=(VirtualHost(host, (to("web"),)),)) for host in hosts))
     await outside.proxy.sync()
     found = (outside.process.folder / PATHS).read_text()
     assert [line.partition(":")[2] for line in found.splitlines()] == [f"{host}/ x:web::http" for host in hosts]
@@ -249,17 +251,17 @@ async def test_hosts_with_listeners_of_their_own_need_no_lua_and_stay_apart(outs
 
 def test_https_needs_no_lua_if_http_is_redirected_to_it() -> None:
     filters = RouteFilters(redirect=Redirect(308, "https", only_plain=True))
-    rule = RouteRule(shares=(BackendShare(RouteBackend("x", "web")),), filters=filters)
-    document = RoutesDocument((ProxyListener(80, sites=(Site("one.org", (rule,)),), tls_port=443),))
+    rule = RouteRule(shares=(WeightedBackend(RouteBackend("x", "web")),), filters=filters)
+    document = RoutesDocument((ProxyListener(80, sites=(VirtualHost("one.org", (rule,)),), tls_port=443),))
     assert tables([document], "/").files[PATHS] == "443:one.org/ x:web::http\n"
 
 
 def test_a_certificate_needs_one_of_the_names() -> None:
     found = ("DNS", "*.One.org"), ("DNS", "two.org"), ("URI", "spiffe://one.org/Own"), ("DNS", "spiffe://two.org")
     for name in ("a.one.org", "two.org", "*.one.org", "spiffe://one.org/Own"):
-        assert is_one_of(["other.org", name], found)
+        assert matches_san(["other.org", name], found)
     for name in ("one.org", "b.a.one.org", "a.two.org", "spiffe://one.org/own", "spiffe://two.org"):
-        assert not is_one_of([name], found)
+        assert not matches_san([name], found)
 
 
 @pytest.mark.skipif(not has_address("::1"), reason="this host has no IPv6")
@@ -268,7 +270,7 @@ async def test_an_application_with_several_names_may_have_an_ipv6_address(outsid
     tls = BackendTls("inner.org", AUTHORITY.certificate_pem.decode(), names=("other.org", "inner.org"))
     async with await asyncio.start_server(echo, "::1", 0, ssl=context) as server:
         outside.endpoint("own", server.sockets[0].getsockname()[1], address="::1")
-        sites = (Site("", (to(RouteBackend("x", "own", protocol="tcp", tls=tls)),)),)
+        sites = (VirtualHost("", (to(RouteBackend("x", "own", protocol="tcp", tls=tls)),)),)
         outside.listen(listener(outside, "", protocol="tcp", sites=sites))
         await outside.proxy.sync()
         assert await ask(outside, "any.org", text=b"hello") == ("any.org", "ech")

@@ -18,10 +18,10 @@ import pytest
 from component_base.clock import SystemClock
 from component_base.tasks import first_of, wait_at_most
 from kube_proxy import conntrack
-from kube_proxy.held_addresses import HELD_LABEL, HeldAddresses
+from kube_proxy.load_balancer_ips import HELD_LABEL, LoadBalancerIPs
 from kube_proxy.nft import Nft, TableWriter
 from kube_proxy.routes import RouteTable
-from kube_proxy.rules.base import TABLE, Network
+from kube_proxy.rules.base import TABLE, NetworkConfig
 from kube_proxy.rules.service_map import Endpoint, ServicePort
 from kube_proxy.rules.services import ServiceRules
 from tests.unit.kube_proxy import written
@@ -29,7 +29,7 @@ from tests.unit.kube_proxy.places import Place
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(os.geteuid() != 0, reason="networks need root")]
 
-NETWORK = Network("node", cluster_cidr="10.244.0.0/16", pod_cidr="10.244.1.0/24", service_cidrs=("10.96.0.0/16",))
+NETWORK = NetworkConfig("node", cluster_cidr="10.244.0.0/16", pod_cidr="10.244.1.0/24", service_cidrs=("10.96.0.0/16",))
 NODE, POD, FREE_SERVICE_ADDRESS = "10.244.1.1", "10.244.1.2", "10.96.7.7"
 
 
@@ -221,11 +221,11 @@ def test_a_node_answers_for_an_address_of_the_pool_until_another_does(places: tu
     address, other = "10.244.1.200", "10.244.1.100"
     node.run("ip", "address", "add", f"{other}/32", "dev", "lo")  # by somebody else
     with node.open() as on_node, pod.open() as on_pod:
-        node.do(lambda: HeldAddresses().reconcile([address, other]))
+        node.do(lambda: LoadBalancerIPs().reconcile([address, other]))
         assert arrives(on_pod, address, on_node, NODE)
         # The neighbour that takes over the address announces this; otherwise the pod would go on sending to the node.
-        node.do(lambda: HeldAddresses().reconcile([]))
-        pod.do(lambda: HeldAddresses().reconcile([address]))
+        node.do(lambda: LoadBalancerIPs().reconcile([]))
+        pod.do(lambda: LoadBalancerIPs().reconcile([address]))
         assert arrives(on_node, address, on_pod, POD)
 
 
@@ -233,7 +233,7 @@ def test_the_same_for_an_ipv6_address(places: tuple[Place, Place]) -> None:
     node, pod = places
     for place, device, own in ((node, "cbr0", "fd00::1"), (pod, "eth0", "fd00::2")):
         place.run("ip", "address", "add", f"{own}/64", "dev", device, "nodad")
-    held = {place: HeldAddresses(v6=True) for place in places}
+    held = {place: LoadBalancerIPs(v6=True) for place in places}
     address = "fd00::200"
     with node.open(v6=True) as on_node, pod.open(v6=True) as on_pod:
         node.do(lambda: held[node].reconcile([address]))
@@ -258,7 +258,7 @@ def test_an_address_is_announced_beside_a_tunnel_and_by_the_next_process_if_the_
     with node.open() as on_node, pod.open() as on_pod:
         node.run("ip", "neighbour", "add", address, "lladdr", "02:00:00:00:00:01", "dev", "cbr0", "nud", "stale")
         pod.run("ip", "address", "add", f"{address}/32", "dev", "lo", "label", HELD_LABEL)  # all that the first one did
-        pod.do(lambda: HeldAddresses().reconcile([address]))
+        pod.do(lambda: LoadBalancerIPs().reconcile([address]))
         assert arrives(on_node, address, on_pod, POD)
 
 
@@ -303,7 +303,7 @@ def test_a_connection_survives_a_packet_outside_of_its_window(places: tuple[Plac
     web = ServicePort("x", "web", "", "tcp", 80, "10.96.0.5", endpoints=(Endpoint(POD, 7000),))
     node.run("nft", "-f", "-", text=written.whole(written.build([web], NETWORK), NETWORK))
     keeping = wait_at_most(0.1, asyncio.Event(), SystemClock())
-    node.do(lambda: asyncio.run(first_of(conntrack.keep_settings(SystemClock()), keeping)))
+    node.do(lambda: asyncio.run(first_of(conntrack.enforce_sysctls(SystemClock()), keeping)))
     listener = pod.do(lambda: socket.create_server((POD, 7000)))
     wire = pod.do(lambda: socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_TCP))
     client = node.do(lambda: socket.create_connection(("10.96.0.5", 80), 30))
@@ -350,4 +350,7 @@ def test_udp_flows_move_when_their_endpoint_no_longer_serves(places: tuple[Place
         for old, new, count in cases:
             for address in (("10.96.0.10", 53), (NODE, 30053), ("192.0.2.9", 53)):
                 client.sendto(b"question", address)
-            assert node.do(lambda old=old, new=new: conntrack.forget(conntrack.changed_fronts(old, new))) == count  # type: ignore[misc]
+            assert (
+                node.do(lambda old=old, new=new: conntrack.clear_stale_entries(conntrack.changed_frontends(old, new)))
+                == count
+            )  # type: ignore[misc]

@@ -13,9 +13,9 @@ from pyroute2.netlink.exceptions import NetlinkError
 from component_base.tasks import spawn
 from kube_proxy import conntrack, nft
 from kube_proxy.nft import Nft, NftError
+from kube_proxy.proxier import SYNC_PERIOD_SECONDS, Proxier
 from kube_proxy.routes import RouteTable
-from kube_proxy.rules.base import Network
-from kube_proxy.service import LOOK_SECONDS, ProxyService
+from kube_proxy.rules.base import NetworkConfig
 from tests.manual_clock import ManualClock
 from tests.unit.kube_proxy.test_service import NODES, SERVICES, SLICES, Recorder, World
 from tests.unit.kubelet.turns import settled, without_threads
@@ -50,8 +50,8 @@ class RunningWorld(World):
         self.clock = ManualClock()
         self.kernel = kernel
         self.routes = Routes()
-        network = Network("n1", cluster_cidr="10.244.0.0/16")
-        self.service = ProxyService(self.informers, kernel, self.routes, network, self.clock)
+        network = NetworkConfig("n1", cluster_cidr="10.244.0.0/16")
+        self.service = Proxier(self.informers, kernel, self.routes, network, self.clock)
 
     async def start(self) -> asyncio.Task[None]:
         without_threads()
@@ -79,13 +79,13 @@ async def world(request: pytest.FixtureRequest) -> AsyncIterator[RunningWorld]:
 async def test_routes_that_went_with_their_link_come_back(world: RunningWorld) -> None:
     assert world.routes.present == ROUTE
     world.routes.present = {}
-    await world.after(LOOK_SECONDS)
+    await world.after(SYNC_PERIOD_SECONDS)
     assert world.routes.present == ROUTE
 
 
 async def test_a_table_that_somebody_removed_is_written_anew(world: RunningWorld) -> None:
     world.kernel.has_rules = False
-    await world.after(LOOK_SECONDS)
+    await world.after(SYNC_PERIOD_SECONDS)
     first, second = world.kernel.texts
     assert second == first
     assert world.service.is_healthy
@@ -96,7 +96,7 @@ async def test_a_day_in_which_nothing_happens_writes_and_logs_nothing(
 ) -> None:
     looks = world.routes.looks
     for _ in range(10):
-        await world.after(LOOK_SECONDS)
+        await world.after(SYNC_PERIOD_SECONDS)
     assert world.routes.looks == looks + 10
     assert len(world.kernel.texts) == 1
     assert not caplog.records
@@ -104,7 +104,7 @@ async def test_a_day_in_which_nothing_happens_writes_and_logs_nothing(
 
 async def test_changes_without_end_do_not_keep_it_from_looking(world: RunningWorld) -> None:
     looks = world.routes.looks
-    for number in range(int(LOOK_SECONDS)):
+    for number in range(int(SYNC_PERIOD_SECONDS)):
         world.web(f"10.244.0.{number + 3}")
         await world.after(1)
     assert world.routes.looks == looks + 1
@@ -115,7 +115,7 @@ async def test_a_look_that_fails_is_logged_once_and_changes_nothing(
     world: RunningWorld, caplog: pytest.LogCaptureFixture
 ) -> None:
     for _ in range(3):
-        await world.after(LOOK_SECONDS)
+        await world.after(SYNC_PERIOD_SECONDS)
     assert [record.levelno for record in caplog.records] == [logging.WARNING]
     world.web("10.244.0.3")
     await world.after(1)
@@ -135,7 +135,7 @@ async def test_an_odd_service_keeps_its_rules_and_the_others_get_new_ones(
         world.web(f"10.244.0.{count + 3}")
         await world.after(1)
         assert f"10.244.0.{count + 3} . 8080" in world.kernel.texts[-1]
-        await world.after(LOOK_SECONDS)
+        await world.after(SYNC_PERIOD_SECONDS)
         assert [record.getMessage().partition(" failed")[0] for record in caplog.records] == [
             "rules for Services: a/odd"
         ]
@@ -145,8 +145,8 @@ async def test_an_odd_service_keeps_its_rules_and_the_others_get_new_ones(
 async def test_udp_flows_that_began_without_a_table_are_forgotten(
     world: RunningWorld, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    forgotten: list[conntrack.Fronts] = []
-    monkeypatch.setattr(conntrack, "forget", lambda fronts, v6: forgotten.append(fronts))
+    forgotten: list[conntrack.Frontends] = []
+    monkeypatch.setattr(conntrack, "clear_stale_entries", lambda fronts, v6: forgotten.append(fronts))
     port = {"name": "dns", "port": 53, "protocol": "UDP"}
     meta = {"name": "dns", "namespace": "x"}
     world.put(SERVICES, {"metadata": meta, "spec": {"clusterIP": "10.96.0.10", "ports": [port]}})
@@ -155,7 +155,7 @@ async def test_udp_flows_that_began_without_a_table_are_forgotten(
     await world.after(1)
     forgotten.clear()
     world.kernel.has_rules = False
-    await world.after(LOOK_SECONDS)
+    await world.after(SYNC_PERIOD_SECONDS)
     assert forgotten == [{(bytes((10, 96, 0, 10)), 53): frozenset({(bytes((10, 244, 0, 9)), 53)})}]
 
 
@@ -221,6 +221,6 @@ async def test_a_port_for_health_checks_is_served_when_it_becomes_free(world: Ru
         world.put(SERVICES, {"metadata": {"name": "outer", "namespace": "x"}, "spec": spec})
         await settled()
         await world.after(1)
-    await world.after(LOOK_SECONDS)
+    await world.after(SYNC_PERIOD_SECONDS)
     socket.create_connection(("127.0.0.1", number)).close()
     await world.service.health.stop()

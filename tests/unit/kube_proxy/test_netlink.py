@@ -11,10 +11,10 @@ from collections.abc import Iterator
 import pytest
 
 from kube_proxy.netlink.sets import elements
-from kube_proxy.netlink.transaction import TableSocket
+from kube_proxy.netlink.transaction import NftablesSocket
 from kube_proxy.nft import NftError
-from kube_proxy.rules.base import SERVICE_IPS, TABLE, Network, map_types
-from kube_proxy.rules.draft import difference
+from kube_proxy.rules.base import SERVICE_IPS, TABLE, NetworkConfig, map_types
+from kube_proxy.rules.desired_table import difference
 from kube_proxy.rules.ruleset import NAME_LIMIT, Ruleset
 from kube_proxy.rules.service_map import Endpoint, ServicePort
 from kube_proxy.rules.services import ServiceRules
@@ -72,7 +72,7 @@ IP6 = [
 
 @pytest.mark.parametrize("v6", [False, True])
 def test_each_rule_means_what_nft_makes_of_its_words(place: Place, v6: bool) -> None:
-    network = Network("n1", v6=v6)
+    network = NetworkConfig("n1", v6=v6)
     kind = network.address_type
     sets = {
         "some": f"set some {{ type {kind} ; }}",
@@ -87,16 +87,16 @@ def test_each_rule_means_what_nft_makes_of_its_words(place: Place, v6: bool) -> 
     place.run("nft", "-f", "-", text=written.whole(wanted, network))
     by_nft = listed(place, network.family)
     place.run("nft", "-f", "-", text=written.whole(Ruleset(), network))
-    assert place.do(lambda: TableSocket().change(network.family, TABLE, difference(Ruleset(), wanted)))
+    assert place.do(lambda: NftablesSocket().change(network.family, TABLE, difference(Ruleset(), wanted)))
     assert listed(place, network.family) == by_nft
-    assert place.do(lambda: TableSocket().change(network.family, TABLE, difference(wanted, Ruleset())))
+    assert place.do(lambda: NftablesSocket().change(network.family, TABLE, difference(wanted, Ruleset())))
     assert len(listed(place, network.family)) < 5
 
 
 @pytest.mark.parametrize("v6", [False, True])
 def test_services_that_come_change_and_go_leave_what_nft_would_have_written(place: Place, v6: bool) -> None:
     cidr, node_ip = ("fd00::/64", "fd00::7") if v6 else ("10.244.0.0/16", "192.0.2.7")
-    network = Network("n1", node_ip, cluster_cidr=cidr, v6=v6)
+    network = NetworkConfig("n1", node_ip, cluster_cidr=cidr, v6=v6)
     rules, rng = ServiceRules(network), random.Random(7)
 
     def address(text: str) -> str:
@@ -122,7 +122,7 @@ def test_services_that_come_change_and_go_leave_what_nft_would_have_written(plac
 
     place.run("nft", "-f", "-", text=written.whole(rules.draft.rules, network))
     rules.draft.sent()
-    tables = TableSocket()
+    tables = NftablesSocket()
     for _ in range(40):
         number = rng.randrange(2, 9)
         rules.put(f"x/s{number}", [some(number)] if rng.random() < 0.8 else [])
@@ -137,26 +137,26 @@ def test_services_that_come_change_and_go_leave_what_nft_would_have_written(plac
 
 def test_what_the_kernel_refuses_changes_nothing(place: Place) -> None:
     old = Ruleset({"a": ("{ type filter hook input priority 0 ; }", "jump b"), "b": ("accept",), "c": ()})
-    place.run("nft", "-f", "-", text=written.whole(old, Network("n1")))
+    place.run("nft", "-f", "-", text=written.whole(old, NetworkConfig("n1")))
     before = listed(place, "ip")
     for rule in ("jump nowhere", "ip saddr @unknown accept", "jump b"):  # it finds the endless loop last of all
         change = difference(old, Ruleset({**old.chains, "b": (rule,), "c": ("drop",)}))
         with pytest.raises(NftError, match="kube-proxy cannot be changed"):
-            place.do(lambda change=change: TableSocket().change("ip", TABLE, change))  # type: ignore[misc]
+            place.do(lambda change=change: NftablesSocket().change("ip", TABLE, change))  # type: ignore[misc]
         assert listed(place, "ip") == before
 
 
 def test_a_change_may_be_larger_than_the_systems_buffers(place: Place) -> None:
-    network = Network("n1")
+    network = NetworkConfig("n1")
     many = {f"10.{one >> 8}.{one & 255}.1": "" for one in range(20_000)}
     wanted = Ruleset({}, {"some": "set some { type ipv4_addr ; }"}, {"some": many})
     place.run("nft", "-f", "-", text=written.whole(Ruleset(), network))
-    assert place.do(lambda: TableSocket().change("ip", TABLE, difference(Ruleset(), wanted)))
+    assert place.do(lambda: NftablesSocket().change("ip", TABLE, difference(Ruleset(), wanted)))
     assert len(listed(place, "ip")) > len(many)
 
 
 def test_lists_of_the_longest_elements_fit_into_attributes() -> None:
-    network = Network("n1", v6=True)
+    network = NetworkConfig("n1", v6=True)
     many = {f"fd00::{number:x} . tcp . 80": f"goto {'x' * NAME_LIMIT}" for number in range(1000)}
     bodies = list(elements(TABLE, SERVICE_IPS, map_types(network)[SERVICE_IPS], many))
     assert max(map(len, bodies)) < 1 << 16
@@ -164,4 +164,4 @@ def test_lists_of_the_longest_elements_fit_into_attributes() -> None:
 
 def test_other_words_are_left_to_nft(place: Place) -> None:
     for rule in ("masquerade", "{ type filter hook input priority 0 ; }"):
-        assert not TableSocket().change("ip", TABLE, difference(Ruleset(), Ruleset({"a": (rule,)})))
+        assert not NftablesSocket().change("ip", TABLE, difference(Ruleset(), Ruleset({"a": (rule,)})))

@@ -22,8 +22,15 @@ from msgspec.structs import replace
 from component_base.pki import CertificateAuthority, Usage
 from controller_manager.ingress.routing import Ingress, Objects, route
 from controller_manager.views import Secret, Service
-from kubeclient.agreements.nginx import PREFIX
-from kubeclient.agreements.routes import Admission, AuthRequest, ErrorPages, RouteBackend, RouteFilters, Site
+from kubeclient.contracts.nginx import PREFIX
+from kubeclient.contracts.routes import (
+    AuthRequest,
+    ErrorPages,
+    RouteAccessPolicy,
+    RouteBackend,
+    RouteFilters,
+    VirtualHost,
+)
 from tests.unit.kube_proxy.outside import Outside, Server, to
 from tests.unit.kube_proxy.test_http_tls import identity
 
@@ -361,10 +368,12 @@ async def test_an_endless_answer_fills_no_memory(site: Outside) -> None:
     async with await asyncio.start_server(answer, "127.0.0.1", 0) as server:
         site.endpoint("endless", server.sockets[0].getsockname()[1])
         endless = RouteBackend("x", "endless")
-        auth = RouteFilters(admission=Admission(auth=AuthRequest("", "/", endless, headers=("x-user",))))
+        auth = RouteFilters(admission=RouteAccessPolicy(auth=AuthRequest("", "/", endless, headers=("x-user",))))
         pages = RouteFilters(errors=ErrorPages((404,), endless))
         site.publish(
-            Site("asks.com", (to("web", filters=auth),)), Site("pages.com", (to("web", filters=pages),)), name="endless"
+            VirtualHost("asks.com", (to("web", filters=auth),)),
+            VirtualHost("pages.com", (to("web", filters=pages),)),
+            name="endless",
         )
         await site.proxy.sync()
         await site.until("asks.com", "web")

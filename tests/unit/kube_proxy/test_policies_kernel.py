@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from kube_proxy.netlink.transaction import TableSocket
+from kube_proxy.netlink.transaction import NftablesSocket
 from kube_proxy.policies.table import TABLE
 from kube_proxy.rules import transaction
-from kube_proxy.rules.base import Network
+from kube_proxy.rules.base import NetworkConfig
 from tests.unit.kube_proxy import written
 from tests.unit.kube_proxy.places import Place
 from tests.unit.kube_proxy.policy_world import Node
@@ -54,7 +54,7 @@ class Cluster:
         self.node = Place(f"policies-node-{os.getpid()}")
         self.pods: dict[str, Place] = {}
         self._sockets: dict[tuple[str, str], socket.socket] = {}
-        self._tables = TableSocket()
+        self._tables = NftablesSocket()
         self._numbers = itertools.cycle(range(20000, 60000))
 
     def start(self) -> None:
@@ -133,10 +133,10 @@ def cluster() -> Iterator[Cluster]:
 @pytest.fixture
 def rules(cluster: Cluster) -> Iterator[Node]:
     node = Node("n0", one_node=True)
-    cluster.nft(written.whole(node.draft.rules, Network("n0"), TABLE))
+    cluster.nft(written.whole(node.draft.rules, NetworkConfig("n0"), TABLE))
     node.draft.sent()
     yield node
-    cluster.nft(transaction.remove(Network("n0"), TABLE))
+    cluster.nft(transaction.remove(NetworkConfig("n0"), TABLE))
 
 
 @pytest.mark.parametrize("case", CASES, ids=str)

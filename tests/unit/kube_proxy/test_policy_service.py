@@ -16,18 +16,18 @@ from component_base.tasks import spawn
 from kube_proxy.nft import Nft, NftError
 from kube_proxy.policies import announcements
 from kube_proxy.policies.service import (
-    EARLY_REFUSALS,
-    LOOK_SECONDS,
     NAMESPACES,
     PODS,
     POLICIES,
+    RESYNC_SECONDS,
     RETRY_SECONDS,
-    PolicyService,
+    STARTUP_DENIALS,
+    NetworkPolicyController,
 )
 from kube_proxy.policies.views import PodAddress
-from kube_proxy.rules.base import Network
+from kube_proxy.rules.base import NetworkConfig
 from kubelet.pod import Pod
-from kubelet.sync.announce import PolicyAnnouncer, Unanswered
+from kubelet.sync.network_policy_gate import NetworkPolicyGate, PolicyTimeoutError
 from tests.manual_clock import ManualClock
 from tests.unit.kube_proxy.reachability import pod, policy
 from tests.unit.kubeclient.memory_api import MemoryApi
@@ -63,7 +63,7 @@ class World:
         without_threads()
         self.api, self.clock, self.kernel = MemoryApi(), ManualClock(), Kernel()
         self.api.put(f"{NAMESPACES}/x", {"metadata": {"name": "x"}})
-        self.service = PolicyService(self.api.client(), self.kernel, Network("n1"), self.clock)
+        self.service = NetworkPolicyController(self.api.client(), self.kernel, NetworkConfig("n1"), self.clock)
 
     def deny(self, name: str = "deny", **labels: str) -> None:
         self.api.put(f"{POLICIES}/{name}", policy(name, labels, ingress=[{"from": [pod(app="friend")]}]))
@@ -196,7 +196,7 @@ async def test_what_the_kernel_refuses_or_loses_is_written_as_a_whole(world: Wor
     assert await answer
     assert "delete table" in world.kernel.texts[0]
     world.kernel.has_rules = False
-    await world.after(LOOK_SECONDS)
+    await world.after(RESYNC_SECONDS)
     assert world.kernel.texts[1] == world.kernel.texts[0]
 
 
@@ -248,9 +248,9 @@ async def test_an_apiserver_that_tells_nothing_does_not_keep_pods_from_starting(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     world = World()
-    world.api.refuse = [errors.StatusError(403, "Forbidden", "not for you")] * (EARLY_REFUSALS + 3)
+    world.api.refuse = [errors.StatusError(403, "Forbidden", "not for you")] * (STARTUP_DENIALS + 3)
     task = spawn(world.service.run(), "policies")
-    for _ in range(EARLY_REFUSALS):
+    for _ in range(STARTUP_DENIALS):
         await world.after()
     assert not await world.announce("a", "10.244.0.2")
     for _ in range(2):
@@ -295,7 +295,7 @@ async def test_the_kubelet_and_the_proxy_understand_each_other(tmp_path: Path) -
     path = tmp_path / "socket"
     server = spawn(announcements.serve(path, announce), "announcements")
     await settled()
-    kubelet = PolicyAnnouncer(path, "n1", ManualClock())
+    kubelet = NetworkPolicyGate(path, "n1", ManualClock())
     made = msgspec.convert(POD, Pod)
     assert await kubelet.announce(made, "sandbox", ["10.244.0.2"])
     assert not await kubelet.announce(made, "sandbox", ["10.244.0.2"])
@@ -308,14 +308,14 @@ async def test_the_kubelet_and_the_proxy_understand_each_other(tmp_path: Path) -
 
 async def test_without_an_answer_no_container_starts(tmp_path: Path) -> None:
     clock = ManualClock()
-    kubelet = PolicyAnnouncer(tmp_path / "nobody", "n1", clock)
+    kubelet = NetworkPolicyGate(tmp_path / "nobody", "n1", clock)
     answer = asyncio.create_task(kubelet.announce(msgspec.convert(POD, Pod), "sandbox", ["10.244.0.2"]))
     for _ in range(2):
         await settled()
         clock.advance(10)
-    with pytest.raises(Unanswered, match="does not confirm the pod's NetworkPolicies"):
+    with pytest.raises(PolicyTimeoutError, match="does not confirm the pod's NetworkPolicies"):
         await answer
-    assert not await PolicyAnnouncer(None, "n1", clock).announce(msgspec.convert(POD, Pod), "sandbox", [])
+    assert not await NetworkPolicyGate(None, "n1", clock).announce(msgspec.convert(POD, Pod), "sandbox", [])
 
 
 @pytest.mark.parametrize("node", ["n1", "n2"])

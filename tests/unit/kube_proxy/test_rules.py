@@ -15,14 +15,14 @@ from component_base.flags import FlagError
 from kube_proxy import views
 from kube_proxy.__main__ import flags
 from kube_proxy.rules import base, service_map, transaction
-from kube_proxy.rules.draft import difference
-from kube_proxy.rules.service_map import Endpoint, ServicePort, choose, service_ports, usable
-from kubeclient.agreements.routes import NAMESPACE
+from kube_proxy.rules.desired_table import difference
+from kube_proxy.rules.service_map import Endpoint, ServicePort, categorize_endpoints, service_ports, usable
+from kubeclient.contracts.routes import NAMESPACE
 from kubeclient.views import LABEL_SERVICE_NAME, EndpointConditions, SlicePort
 from kubeclient.views import ServicePort as Port
 from tests.unit.kube_proxy import written
 
-NETWORK = base.Network("node-1", zone="a", cluster_cidr="10.244.0.0/16", pod_cidr="10.244.1.0/24")
+NETWORK = base.NetworkConfig("node-1", zone="a", cluster_cidr="10.244.0.0/16", pod_cidr="10.244.1.0/24")
 HERE, THERE = Endpoint("10.244.1.2", 8080, is_local=True), Endpoint("10.244.2.2", 8080)
 WEB = ServicePort("default", "web", "http", "tcp", 80, "10.96.0.5", endpoints=(HERE, THERE))
 
@@ -178,7 +178,7 @@ def test_names_stay_within_the_limit_of_nftables() -> None:
     ],
 )
 def test_choice_of_endpoints(endpoints: list[Endpoint], expected: list[Endpoint]) -> None:
-    chosen = choose(replace(WEB, endpoints=tuple(endpoints)), "node-1", "a")[0]
+    chosen = categorize_endpoints(replace(WEB, endpoints=tuple(endpoints)), "node-1", "a")[0]
     assert list(chosen) == expected
 
 
@@ -202,8 +202,8 @@ def test_slices_of_a_service_are_joined_and_duplicates_counted_once() -> None:
 
 
 def test_endpoints_of_gateways_can_count_several_times() -> None:
-    notes = views.SliceMeta("b", NAMESPACE, annotations=views.SliceNotes(shares="3"))
-    odd = views.SliceMeta("c", "default", annotations=views.SliceNotes(shares="9" * 5000))
+    notes = views.SliceMeta("b", NAMESPACE, annotations=views.SliceAnnotations(shares="3"))
+    odd = views.SliceMeta("c", "default", annotations=views.SliceAnnotations(shares="9" * 5000))
     slices = [structs.replace(piece(f"10.0.0.{one}"), metadata=meta) for one, meta in ((1, odd), (2, notes))]
     rules = written.build(service_ports(service(), slices, "node-1"), NETWORK)
     targets = Counter(one.partition(" ")[0] for one in rules.elements["endpoints-tcp"].values())

@@ -11,16 +11,16 @@ import pytest
 
 from apimachinery import timestamps
 from component_base.distribution import Distribution
-from kube_proxy.external_addresses import Reserved
-from kube_proxy.held_addresses import HeldAddresses
+from kube_proxy.external_addresses import ReservedAddresses
+from kube_proxy.load_balancer_ips import LoadBalancerIPs
 from kube_proxy.nft import Nft, NftError
-from kube_proxy.routes import wanted
-from kube_proxy.rules.base import Network
+from kube_proxy.proxier import PROGRAMMING_SECONDS, Proxier
+from kube_proxy.routes import desired_routes as wanted
+from kube_proxy.rules.base import NetworkConfig
 from kube_proxy.rules.service_map import ServicePort, service_ports
-from kube_proxy.service import PROGRAMMING_SECONDS, ProxyService
 from kube_proxy.views import EndpointSlice, Node, Service, ServiceCIDR
-from kubeclient.agreements.load_balancers import HOME
-from kubeclient.informer import Informers
+from kubeclient.contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION
+from kubeclient.informer import InformerFactory
 from kubeclient.rest import WatchEvent
 from kubeclient.views import TRIGGER_TIME
 from tests.manual_clock import ManualClock
@@ -49,12 +49,12 @@ class Recorder(Nft):
 
 
 class World:
-    def __init__(self, held: HeldAddresses | None = None) -> None:
+    def __init__(self, held: LoadBalancerIPs | None = None) -> None:
         clock = self.clock = ManualClock()
-        self.informers = Informers(MemoryApi().client(), clock)
+        self.informers = InformerFactory(MemoryApi().client(), clock)
         self.kernel = Recorder()
-        self.service = ProxyService(
-            self.informers, self.kernel, None, Network("n1", cluster_cidr="10.244.0.0/16"), clock, held=held
+        self.service = Proxier(
+            self.informers, self.kernel, None, NetworkConfig("n1", cluster_cidr="10.244.0.0/16"), clock, held=held
         )
 
     def put(self, path: str, body: dict[str, Any], event: str = "MODIFIED") -> None:
@@ -152,8 +152,8 @@ def test_an_external_address_never_takes_a_port_on_which_the_node_listens() -> N
     web = ServicePort("x", "web", "", "tcp", 0, "10.96.0.5", external_ips=("127.0.0.1", elsewhere))
     with socket.create_server(("", 0)) as server:
         taken = replace(web, port=server.getsockname()[1])
-        assert Reserved((), frozenset()).usable(taken).external_ips == (elsewhere,)
-    assert Reserved((), frozenset()).usable(taken) == taken
+        assert ReservedAddresses((), frozenset()).usable(taken).external_ips == (elsewhere,)
+    assert ReservedAddresses((), frozenset()).usable(taken) == taken
 
 
 async def test_health_fails_when_a_change_waits_for_too_long(world: World) -> None:
@@ -171,9 +171,9 @@ async def test_health_fails_when_a_change_waits_for_too_long(world: World) -> No
 
 async def test_a_node_holds_no_address_of_another_and_lets_go_of_the_last_one() -> None:
     told: list[list[str]] = []
-    held = cast(HeldAddresses, SimpleNamespace(reconcile=lambda wanted: told.append(sorted(wanted))))
+    held = cast(LoadBalancerIPs, SimpleNamespace(reconcile=lambda wanted: told.append(sorted(wanted))))
     world = World(held)
-    meta = {"name": "web", "namespace": "x", "annotations": {HOME: "n1"}}
+    meta = {"name": "web", "namespace": "x", "annotations": {ANNOUNCING_NODE_ANNOTATION: "n1"}}
     # Without a pool, a Service has the nodes' addresses, and its owner can write the annotation.
     world.put(
         NODES, {"metadata": {"name": "n2"}, "status": {"addresses": [{"type": "InternalIP", "address": "192.0.2.2"}]}}
@@ -182,7 +182,7 @@ async def test_a_node_holds_no_address_of_another_and_lets_go_of_the_last_one() 
     for event in ("MODIFIED", "DELETED"):
         world.put(SERVICES, {"metadata": meta, "spec": {}, "status": balancer}, event)
         await world.service.sync()
-    await world.service._look_at_kernel()
+    await world.service._resync_kernel()
     assert told == [["192.0.2.7"], [], []]
 
 

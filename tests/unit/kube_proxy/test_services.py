@@ -7,13 +7,13 @@ from dataclasses import replace
 
 import pytest
 
-from kube_proxy.rules.base import Network
+from kube_proxy.rules.base import NetworkConfig
 from kube_proxy.rules.ruleset import BALANCE, Ruleset
 from kube_proxy.rules.service_map import Endpoint, ServicePort
 from kube_proxy.rules.services import ServiceRules
 from tests.unit.kube_proxy import written
 
-NETWORK = Network("n1", cluster_cidr="10.244.0.0/16")
+NETWORK = NetworkConfig("n1", cluster_cidr="10.244.0.0/16")
 
 
 def some_service(rng: random.Random, number: int) -> list[ServicePort]:

@@ -3,13 +3,13 @@
 from collections.abc import Iterable
 
 from kube_proxy.rules import base, ruleset, transaction
-from kube_proxy.rules.base import TABLE, Network
-from kube_proxy.rules.draft import difference
+from kube_proxy.rules.base import TABLE, NetworkConfig
+from kube_proxy.rules.desired_table import difference
 from kube_proxy.rules.ruleset import Ruleset
 from kube_proxy.rules.service_map import ServicePort
 
 
-def build(services: Iterable[ServicePort], network: Network) -> Ruleset:
+def build(services: Iterable[ServicePort], network: NetworkConfig) -> Ruleset:
     sets = base.map_types(network)
     rules = Ruleset(base.chains(network), dict(sets), {name: {} for name in sets})
     for service in services:
@@ -17,6 +17,6 @@ def build(services: Iterable[ServicePort], network: Network) -> Ruleset:
     return rules
 
 
-def whole(rules: Ruleset, network: Network, name: str = TABLE) -> str:
+def whole(rules: Ruleset, network: NetworkConfig, name: str = TABLE) -> str:
     """Creates the table, and replaces an existing one."""
     return transaction.update(difference(Ruleset(), rules), network, name, is_whole=True)

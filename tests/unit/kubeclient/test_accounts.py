@@ -10,9 +10,9 @@ import pytest
 
 from apimachinery import timestamps
 from apimachinery.errors import StatusError
-from kubeclient.accounts import TOKEN_SECONDS, AccountToken
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
+from kubeclient.service_account_clients import TOKEN_SECONDS, ServiceAccountTokenSource
 from tests.manual_clock import ManualClock
 
 HERE = "/api/v1/namespaces/kube-system/serviceaccounts"
@@ -59,7 +59,7 @@ def client_of(api: Api) -> RestClient:
     transport = httpx.MockTransport(api)
     manager = RestClient(KubeConfig("http://api"), transport=transport)
     nobody = RestClient(KubeConfig("http://api"), transport=transport)
-    return nobody.with_tokens(AccountToken(manager, "job-controller", api.clock))
+    return nobody.with_tokens(ServiceAccountTokenSource(manager, "job-controller", api.clock))
 
 
 async def test_a_missing_account_is_made_and_one_token_serves_many_requests(api: Api) -> None:

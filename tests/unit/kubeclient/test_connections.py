@@ -19,7 +19,7 @@ import pytest
 from apimachinery.errors import StatusError
 from component_base.pki import CertificateAuthority, Usage
 from kubeclient import connection
-from kubeclient.connections import Connections, target
+from kubeclient.connection_pool import ConnectionPool, target
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import REQUESTS, RestClient
 from skiff.ctl.failures import lines
@@ -72,7 +72,7 @@ def saying(*parts: bytes) -> Script:
     return script
 
 
-async def ask(connections: Connections, path: str = "/x", patience: float | None = 30.0) -> tuple[int, bytes]:
+async def ask(connections: ConnectionPool, path: str = "/x", patience: float | None = 30.0) -> tuple[int, bytes]:
     reply = await connections.send("GET", path, {}, None, patience)
     try:
         return reply.status, await reply.body()
@@ -82,7 +82,7 @@ async def ask(connections: Connections, path: str = "/x", patience: float | None
 
 async def test_one_connection_serves_many_requests() -> None:
     async with reached(saying(OK)) as (server, url):
-        client = Connections(url + "/prefix/", None)
+        client = ConnectionPool(url + "/prefix/", None)
         for _ in range(3):
             assert await ask(client, "/x?y=1") == (200, b"ok")
         reply = await client.send("POST", "/x", {"A": "b"}, b"{}", 30.0)
@@ -107,7 +107,7 @@ async def test_one_connection_serves_many_requests() -> None:
 )
 async def test_answers_come_in_any_form_and_in_any_pieces(answer: list[bytes], expected: tuple[int, bytes]) -> None:
     async with reached(saying(*answer)) as (server, url):
-        client = Connections(url, None)
+        client = ConnectionPool(url, None)
         assert await ask(client) == expected
         assert await ask(client) == expected
         await client.close()
@@ -120,7 +120,7 @@ async def test_an_answer_without_a_length_ends_with_its_connection() -> None:
         writer.close()
 
     async with reached(script) as (server, url):
-        client = Connections(url, None)
+        client = ConnectionPool(url, None)
         assert await ask(client) == (200, b"all of it")
         assert await ask(client) == (200, b"all of it")
     assert server.connections == 2
@@ -132,7 +132,7 @@ async def test_a_connection_that_the_server_closed_is_not_used_again() -> None:
         writer.close()
 
     async with reached(script) as (server, url):
-        client = Connections(url, None)
+        client = ConnectionPool(url, None)
         for _ in range(3):
             assert await ask(client) == (200, b"ok")
             await asyncio.sleep(0.01)
@@ -142,7 +142,7 @@ async def test_a_connection_that_the_server_closed_is_not_used_again() -> None:
 async def test_a_connection_that_is_being_closed_is_not_used_again() -> None:
     """With TLS, closing one that was idle for too long lasts until the server has answered."""
     async with reached(saying(OK)) as (server, url):
-        client = Connections(url, None)
+        client = ConnectionPool(url, None)
         await ask(client)
         client._idle[0].close()
         assert await ask(client) == (200, b"ok")
@@ -159,7 +159,7 @@ async def test_a_half_closed_connection_is_given_up_at_once() -> None:
         writer.write_eof()
 
     async with reached(script) as (server, url):
-        client = Connections(url, None)
+        client = ConnectionPool(url, None)
         for _ in range(2):
             assert await ask(client, "/answered") == (200, b"ok")
             await asyncio.sleep(0.01)
@@ -197,7 +197,7 @@ def unplug(connected: socket.socket) -> None:
 async def test_a_server_that_asks_to_close_gets_a_new_connection() -> None:
     answer = b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nok"
     async with reached(saying(answer)) as (server, url):
-        client = Connections(url, None)
+        client = ConnectionPool(url, None)
         assert [await ask(client), await ask(client)] == [(200, b"ok")] * 2
         await client.close()
     assert server.connections == 2
@@ -219,7 +219,7 @@ async def test_what_is_no_whole_answer_is_an_error(answer: bytes, error: type[Ex
 
     async with reached(script) as (_, url):
         with pytest.raises(error):
-            await ask(Connections(url, None))
+            await ask(ConnectionPool(url, None))
 
 
 async def test_a_silent_server_fails_the_request_and_only_that() -> None:
@@ -229,7 +229,7 @@ async def test_a_silent_server_fails_the_request_and_only_that() -> None:
         writer.write(OK)
 
     async with reached(script) as (_, url):
-        client = Connections(url, None)
+        client = ConnectionPool(url, None)
         assert await ask(client) == (200, b"ok")
         with pytest.raises(httpx.ReadTimeout, match=r"said nothing for 0\.05 s"):
             await ask(client, "/slow", patience=0.05)
@@ -253,7 +253,7 @@ async def test_a_slow_reader_makes_the_server_wait(monkeypatch: pytest.MonkeyPat
             sent += 1 << 18
 
     async with reached(script) as (_, url):
-        client = Connections(url, None)
+        client = ConnectionPool(url, None)
         reply = await client.send("GET", "/", {}, None, 30.0)
         await asyncio.sleep(0.2)
         assert sent < size / 2, "the client took everything though nobody reads"
@@ -274,7 +274,7 @@ async def test_a_reader_without_hurry_takes_much_at_once() -> None:
         writer.write(b"0\r\n\r\n")
 
     async with reached(script) as (_, url):
-        client = Connections(url, None)
+        client = ConnectionPool(url, None)
         reply = await client.send("GET", "/", {}, None, 30.0)
         taken, rests = b"", 0
         while part := await reply.chunk():
@@ -303,7 +303,7 @@ async def test_who_stops_reading_a_watch_frees_its_connection() -> None:
             ended.set()
 
     async with reached(script) as (server, url):
-        client = Connections(url, None)
+        client = ConnectionPool(url, None)
         reply = await client.send("GET", "/", {}, None, None)
         assert await reply.chunk() == b"ab"
         waiting = asyncio.ensure_future(reply.chunk())
@@ -326,10 +326,10 @@ async def test_only_a_server_with_the_right_certificate_is_talked_to(tmp_path: P
     trusting = ssl.create_default_context(cafile=str(tmp_path / "True.crt"))
     mistaken = ssl.create_default_context(cafile=str(tmp_path / "False.crt"))
     async with reached(saying(OK), accepting) as (_, url):
-        named = Connections(url, trusting, "api.example")
+        named = ConnectionPool(url, trusting, "api.example")
         assert await ask(named) == (200, b"ok")
         await named.close()
-        for refused in (Connections(url, trusting), Connections(url, mistaken, "api.example")):
+        for refused in (ConnectionPool(url, trusting), ConnectionPool(url, mistaken, "api.example")):
             with pytest.raises(httpx.ConnectError, match="certificate verify failed"):
                 await ask(refused)
 
@@ -432,7 +432,7 @@ async def test_nobody_there_is_a_connect_error() -> None:
     async with reached(saying(OK)) as (_, url):
         pass
     with pytest.raises(httpx.ConnectError):
-        await ask(Connections(url, None))
+        await ask(ConnectionPool(url, None))
 
 
 async def test_a_host_that_accepts_no_connection_is_not_waited_for() -> None:
@@ -443,7 +443,7 @@ async def test_a_host_that_accepts_no_connection_is_not_waited_for() -> None:
             one = waiting.enter_context(socket.socket())
             one.setblocking(False)
             one.connect_ex(full.getsockname())
-        client = Connections(f"http://127.0.0.1:{full.getsockname()[1]}", None, connect_seconds=lambda: 0.05)
+        client = ConnectionPool(f"http://127.0.0.1:{full.getsockname()[1]}", None, connect_seconds=lambda: 0.05)
         with pytest.raises(httpx.ConnectTimeout, match="does not answer"):
             await asyncio.wait_for(ask(client), 10.0)
 
@@ -462,7 +462,7 @@ async def test_an_error_says_what_was_asked() -> None:
 
 async def test_a_header_cannot_smuggle_a_second_one() -> None:
     with pytest.raises(ValueError, match="line break"):
-        await Connections("http://127.0.0.1:9", None).send("GET", "/", {"A": "b\r\nC: d"}, None, 1.0)
+        await ConnectionPool("http://127.0.0.1:9", None).send("GET", "/", {"A": "b\r\nC: d"}, None, 1.0)
 
 
 def test_paths_and_queries_are_encoded_once() -> None:

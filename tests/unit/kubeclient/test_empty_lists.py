@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from controller_manager.job.views import Job
-from kubeclient.agreements.volumes import CsiNode
+from kubeclient.contracts.volumes import CsiNode
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ from component_base.rpc import Code, RpcError
 from kubeclient import etcd3
 from kubeclient import etcd3_endpoints as module
 from kubeclient.etcd3 import EtcdClient
-from kubeclient.etcd3_endpoints import HOME_SECONDS, LONGEST_HOME_SECONDS, SAME_FAILURE_SECONDS, Endpoints
+from kubeclient.etcd3_endpoints import FAILBACK_SECONDS, MAX_FAILBACK_SECONDS, SAME_FAILURE_SECONDS, EtcdEndpoints
 from skiff_pb.etcd import rpc_pb2
 from tests.manual_clock import ManualClock
 
@@ -45,7 +45,7 @@ class Client:
         self.clock = ManualClock(1.0)
         self.moves = 0
         urls = [target if target.startswith("unix:") else f"https://{target}" for target in Member.said]
-        self.endpoints = Endpoints(urls, None, self.clock, self._moved)
+        self.endpoints = EtcdEndpoints(urls, None, self.clock, self._moved)
 
     def _moved(self) -> None:
         self.moves += 1
@@ -183,10 +183,10 @@ async def test_it_returns_to_the_member_on_this_host(local: str, monkeypatch: py
     client = Client(REFUSES, LEADER, LEADER)
     assert await client.fails() == SECOND
     await client.wait(0)
-    await client.wait(HOME_SECONDS)
+    await client.wait(FAILBACK_SECONDS)
     assert client.endpoints.present.target == SECOND  # type: ignore[attr-defined]
     Member.said[LOCAL] = LEADER
-    await client.wait(HOME_SECONDS)
+    await client.wait(FAILBACK_SECONDS)
     assert client.endpoints.present.target == LOCAL  # type: ignore[attr-defined]
     assert client.moves == 2
     await client.endpoints.close()
@@ -200,13 +200,13 @@ async def test_it_stays_away_longer_each_time_from_a_member_here_that_answers_bu
         await client.wait(0)
         left = client.clock.monotonic()
         while client.endpoints.present.target != LOCAL:  # type: ignore[attr-defined]
-            await client.wait(HOME_SECONDS)
+            await client.wait(FAILBACK_SECONDS)
         return client.clock.monotonic() - left
 
     times = [await seconds_away() for _ in range(8)]
     assert times == [10, 20, 40, 80, 160, 320, 600, 600]
-    await client.wait(LONGEST_HOME_SECONDS)
-    assert await seconds_away() == HOME_SECONDS, "it was well for long"
+    await client.wait(MAX_FAILBACK_SECONDS)
+    assert await seconds_away() == FAILBACK_SECONDS, "it was well for long"
     await client.endpoints.close()
 
 

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from component_base.http2.host import Http2Host
+from component_base.http2.host import GrpcServer
 from component_base.rpc import CallContext, RpcError, RpcService
 from kubeclient.etcd3 import EtcdClient
 from skiff_pb.etcd import rpc_pb2
@@ -15,7 +15,9 @@ from skiff_pb.etcd import rpc_pb2
 class Member:
     def __init__(self) -> None:
         self.written: list[bytes] = []
-        self.host = Http2Host([RpcService(rpc_pb2.DESCRIPTOR.services_by_name[n], self) for n in ("KV", "Maintenance")])
+        self.host = GrpcServer(
+            [RpcService(rpc_pb2.DESCRIPTOR.services_by_name[n], self) for n in ("KV", "Maintenance")]
+        )
         self.endpoint = f"127.0.0.1:{self.host.add_listener('127.0.0.1:0')}"
 
     async def put(self, request: rpc_pb2.PutRequest, context: CallContext) -> rpc_pb2.PutResponse:

@@ -4,7 +4,7 @@ import pytest
 
 from apimachinery import names
 from kubeclient.event_series import SeriesRecorder
-from kubeclient.events import BURST, COMBINED, SIMILAR_LIMIT, Correlator, EventRecorder
+from kubeclient.events import BURST, COMBINED, SIMILAR_LIMIT, EventCorrelator, EventRecorder
 from tests.manual_clock import ManualClock
 from tests.unit.kubeclient.memory_api import MemoryApi
 
@@ -12,7 +12,7 @@ POD = {"apiVersion": "v1", "kind": "Pod", "namespace": "x", "name": "web", "uid"
 
 
 def test_the_same_event_again_is_counted() -> None:
-    correlator = Correlator("kubelet", "n1")
+    correlator = EventCorrelator("kubelet", "n1")
     first, second = (correlator.correlate(POD, "Normal", "Pulled", "image", at) for at in (100.0, 160.0))
     assert first is not None
     assert second is not None
@@ -23,7 +23,7 @@ def test_the_same_event_again_is_counted() -> None:
 
 
 def test_without_news_it_is_remembered_in_little_memory_what_was_told() -> None:
-    correlator = Correlator("kubelet", "n1")
+    correlator = EventCorrelator("kubelet", "n1")
     other = {**POD, "name": "db"}
     first = correlator.correlate(POD, "Normal", "Pulled", "image", 100.0)
     for at in (200.0, 400.0):
@@ -40,13 +40,13 @@ def test_without_news_it_is_remembered_in_little_memory_what_was_told() -> None:
 
 
 def test_events_about_objects_with_long_names_have_valid_names() -> None:
-    found = Correlator("kubelet", "n1").correlate({**POD, "name": "a" * 250}, "Normal", "Pulled", "image", 100.0)
+    found = EventCorrelator("kubelet", "n1").correlate({**POD, "name": "a" * 250}, "Normal", "Pulled", "image", 100.0)
     assert found is not None
     assert names.dns1123_subdomain(found[0]["metadata"]["name"]) == []
 
 
 def test_an_object_that_shouts_is_silenced_and_recovers() -> None:
-    correlator = Correlator("kubelet", "n1")
+    correlator = EventCorrelator("kubelet", "n1")
     passed = [correlator.correlate(POD, "Normal", "R", "m", 100.0) for _ in range(BURST + 5)]
     assert sum(found is not None for found in passed) == BURST
     assert correlator.correlate(POD, "Normal", "R", "m", 100.0 + 300) is not None
@@ -56,13 +56,13 @@ def test_an_object_that_shouts_is_silenced_and_recovers() -> None:
 
 
 def test_a_clock_that_is_set_back_silences_nobody() -> None:
-    correlator = Correlator("kubelet", "n1")
+    correlator = EventCorrelator("kubelet", "n1")
     assert correlator.correlate(POD, "Normal", "R", "m", 100_000.0) is not None
     assert correlator.correlate(POD, "Normal", "R", "m", 100.0) is not None
 
 
 def test_many_alike_are_combined() -> None:
-    correlator = Correlator("scheduler", "")
+    correlator = EventCorrelator("scheduler", "")
     found = [correlator.correlate(POD, "Warning", "Failed", f"reason {n}", 100.0) for n in range(SIMILAR_LIMIT + 2)]
     bodies = [body for body, _ in filter(None, found)]
     assert [body["message"].startswith(COMBINED) for body in bodies] == [False] * (SIMILAR_LIMIT - 1) + [True] * 3
@@ -71,7 +71,7 @@ def test_many_alike_are_combined() -> None:
 
 
 def test_what_changes_no_decision_is_forgotten() -> None:
-    correlator = Correlator("scheduler", "")
+    correlator = EventCorrelator("scheduler", "")
     for at in (100.0, 800.0):
         correlator.correlate({**POD, "name": f"gone-{at}", "uid": f"{at}"}, "Normal", "R", "m", at)
         assert correlator.forget(at), "more is to be forgotten later"

@@ -10,8 +10,8 @@ import pytest
 
 from controller_manager.views import Pod, Service
 from kubeclient.events import EventRecorder
-from kubeclient.executor import Executor
-from kubeclient.informer import Informer, Informers
+from kubeclient.executor import PlanExecutor
+from kubeclient.informer import Informer, InformerFactory
 from kubeclient.plan import NOTHING, Plan
 from kubeclient.rest import WatchEvent
 from kubeclient.runner import Controller, ControllerRunner
@@ -59,7 +59,7 @@ async def test_the_first_list_is_taken_in_slices_and_of_a_later_one_all_changes_
 
 @pytest.mark.parametrize("seed", range(5))
 def test_indexes_find_what_a_look_at_all_pods_and_services_finds(seed: int) -> None:
-    rng, informers = random.Random(seed), Informers(MemoryApi().client(), ManualClock())
+    rng, informers = random.Random(seed), InformerFactory(MemoryApi().client(), ManualClock())
     pods, services = informers.of("/api/v1/pods", Pod), informers.of("/api/v1/services", Service)
 
     def labels() -> dict[str, str]:
@@ -89,7 +89,7 @@ class Planner(Controller):
         self.clock, self.seconds, self.planned = ManualClock(), seconds, list[str]()
         client = MemoryApi().client()
         recorder = EventRecorder(client, "test", "", self.clock)
-        executor = Executor(client, Informers(client, self.clock), recorder, self.clock)
+        executor = PlanExecutor(client, InformerFactory(client, self.clock), recorder, self.clock)
         self.task = asyncio.ensure_future(ControllerRunner(self, executor, self.clock).run())
 
     def watch(self, enqueue: Callable[[str], None]) -> None:

@@ -6,7 +6,7 @@ import pytest
 from apimachinery import timestamps
 from apimachinery.errors import service_unavailable
 from component_base.rng import seeded
-from kubeclient.leader import LeaderElector, LeadershipLost, Timing
+from kubeclient.leader_election import LeaderElectionTiming, LeaderElector, LeadershipLostError
 from tests.manual_clock import ManualClock
 from tests.unit.kubeclient.memory_api import MemoryApi
 
@@ -63,13 +63,13 @@ async def test_a_leader_that_cannot_renew_stops() -> None:
     assert leader.is_leader
     api.refuse = [service_unavailable("down") for _ in range(100)]
     await advance(clock, 20)
-    with pytest.raises(LeadershipLost):
+    with pytest.raises(LeadershipLostError):
         await task
 
 
 async def test_one_refused_renewal_costs_nobody_the_lead() -> None:
     api, clock = MemoryApi(), ManualClock(1000.0)
-    rare = Timing(lease=15.0, renew=10.0, retry=5.0)
+    rare = LeaderElectionTiming(lease=15.0, renew=10.0, retry=5.0)
     leader = Candidate(api.client(), "kube-system", "scheduler", "a", clock, rare, seeded(1))
     task = asyncio.ensure_future(leader.run(leader.lead))
     await advance(clock, 2)
@@ -98,7 +98,7 @@ async def test_a_leader_whose_renewal_hangs_stops_before_the_next_one_leads() ->
         led.append((first.is_leader, second.is_leader))
     assert (True, True) not in led
     assert led[-1] == (False, True)
-    with pytest.raises(LeadershipLost):
+    with pytest.raises(LeadershipLostError):
         await one
     two.cancel()
     await asyncio.gather(two, return_exceptions=True)
@@ -135,7 +135,9 @@ async def test_a_released_lease_is_taken_at_once() -> None:
 
 async def test_a_host_that_is_alone_renews_less_often() -> None:
     api, clock, others = MemoryApi(), ManualClock(1000.0), [0]
-    leader = Candidate(api.client(), "kube-system", "s", "a", clock, Timing(15, 10, 5), is_alone=lambda: not others[0])
+    leader = Candidate(
+        api.client(), "kube-system", "s", "a", clock, LeaderElectionTiming(15, 10, 5), is_alone=lambda: not others[0]
+    )
     task = asyncio.ensure_future(leader.run(leader.lead))
     await advance(clock, 12)
 
@@ -170,7 +172,7 @@ async def test_after_a_pause_of_its_host_a_leader_that_is_alone_renews_again(mon
         return await replace(path, body)
 
     monkeypatch.setattr(client, "replace", slow)
-    leader = Candidate(client, "kube-system", "s", "a", clock, Timing(15, 10, 5), is_alone=lambda: True)
+    leader = Candidate(client, "kube-system", "s", "a", clock, LeaderElectionTiming(15, 10, 5), is_alone=lambda: True)
     task = asyncio.ensure_future(leader.run(leader.lead))
     await advance(clock, 12)
     api.refuse = [service_unavailable("busy")]

@@ -9,8 +9,8 @@ import pytest
 
 from apimachinery import errors
 from kubeclient.events import EventRecorder
-from kubeclient.executor import Executor
-from kubeclient.informer import Informers
+from kubeclient.executor import PlanExecutor
+from kubeclient.informer import InformerFactory
 from kubeclient.plan import NOTHING, Create, Plan
 from kubeclient.runner import Controller, ControllerRunner
 from tests.manual_clock import ManualClock
@@ -40,7 +40,7 @@ class LosingApi(MemoryApi):
 class OnePod(Controller):
     name = "one-pod"
 
-    def __init__(self, informers: Informers) -> None:
+    def __init__(self, informers: InformerFactory) -> None:
         self.pods = informers.of(EVERY_POD, Pod)
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
@@ -55,8 +55,8 @@ class OnePod(Controller):
 async def test_an_object_with_a_generated_name_is_made_once(error: Exception, is_stored: bool) -> None:
     api, clock = LosingApi(error), ManualClock()
     client = api.client()
-    informers = Informers(client, clock)  # they do not run: the watch is broken
-    executor = Executor(client, informers, EventRecorder(client, "test", "", clock), clock)
+    informers = InformerFactory(client, clock)  # they do not run: the watch is broken
+    executor = PlanExecutor(client, informers, EventRecorder(client, "test", "", clock), clock)
     running = asyncio.ensure_future(ControllerRunner(OnePod(informers), executor, clock).run())
     for tenths in range(50):
         await settle()

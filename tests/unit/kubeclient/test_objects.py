@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 from typing import Any, cast
 
 from apimachinery import Obj
-from kubeclient.objects import Objects
+from kubeclient.objects import ObjectClient
 from kubeclient.rest import WatchEvent
 
 
@@ -23,7 +23,7 @@ async def test_the_error_that_ends_a_watch_is_not_taken_for_the_object() -> None
             self.version = "2"
             yield WatchEvent("ERROR", b'{"kind":"Status","metadata":{},"status":"Failure","code":410}')
 
-    class Pods(Objects):
+    class Pods(ObjectClient):
         async def _path(self, what: str, namespace: str) -> str:
             return f"/api/v1/namespaces/{namespace}/{what}"
 

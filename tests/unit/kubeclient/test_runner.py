@@ -8,9 +8,9 @@ import pytest
 
 from apimachinery.errors import StatusError, already_exists, service_unavailable
 from kubeclient.events import EventRecorder
-from kubeclient.executor import PATIENCE, Executor
-from kubeclient.informer import Informers
-from kubeclient.plan import NOTHING, Announce, Create, Delete, Patch, Plan, collection_and_key
+from kubeclient.executor import EXPECTATIONS_TIMEOUT_SECONDS, PlanExecutor
+from kubeclient.informer import InformerFactory
+from kubeclient.plan import NOTHING, Create, Delete, OutcomeEvents, Patch, Plan, collection_and_key
 from kubeclient.rest import WatchEvent
 from kubeclient.runner import Controller, ControllerRunner
 from tests.manual_clock import ManualClock
@@ -40,7 +40,7 @@ class OneForEach(Controller):
 
     name = "one-for-each"
 
-    def __init__(self, informers: Informers, count: int) -> None:
+    def __init__(self, informers: InformerFactory, count: int) -> None:
         self.pods = informers.of(PODS, Pod)
         self.count = count
         self.plans = 0
@@ -65,9 +65,9 @@ async def settle(rounds: int = 100) -> None:
 async def test_a_plan_waits_for_the_writes_of_the_one_before() -> None:
     api, clock = MemoryApi(), ManualClock()
     client = api.client()
-    informers = Informers(client, clock)
+    informers = InformerFactory(client, clock)
     controller = OneForEach(informers, 5)
-    executor = Executor(client, informers, EventRecorder(client, "test", "", clock), clock)
+    executor = PlanExecutor(client, informers, EventRecorder(client, "test", "", clock), clock)
     runner = ControllerRunner(controller, executor, clock, workers=1)
     tasks = [asyncio.ensure_future(informers.run()), asyncio.ensure_future(runner.run())]
     await informers.synced()
@@ -84,7 +84,7 @@ async def test_a_plan_waits_for_the_writes_of_the_one_before() -> None:
 
 
 def test_the_informer_of_an_empty_collection_is_waited_for_too() -> None:
-    informers = Informers(MemoryApi().client(), ManualClock())
+    informers = InformerFactory(MemoryApi().client(), ManualClock())
     every, one = informers.of("/api/v1/pods", Pod), informers.of("/api/v1/configmaps", Pod, "one")
     assert informers.at("/api/v1/pods", "p0") is every
     assert informers.at("/api/v1/configmaps", "one") is one
@@ -94,9 +94,9 @@ def test_the_informer_of_an_empty_collection_is_waited_for_too() -> None:
 async def test_a_failure_is_tried_again_and_ends_the_batch() -> None:
     api, clock = MemoryApi(), ManualClock()
     client = api.client()
-    informers = Informers(client, clock)
+    informers = InformerFactory(client, clock)
     controller = OneForEach(informers, 3)
-    executor = Executor(client, informers, EventRecorder(client, "test", "", clock), clock)
+    executor = PlanExecutor(client, informers, EventRecorder(client, "test", "", clock), clock)
     runner = ControllerRunner(controller, executor, clock)
     api.refuse = [service_unavailable("busy")]
     await runner.process("key")
@@ -115,8 +115,8 @@ async def test_a_refusal_for_one_object_does_not_put_off_what_is_due_for_others(
 
     api, clock = MemoryApi(), ManualClock()
     client = api.client()
-    informers = Informers(client, clock)
-    executor = Executor(client, informers, EventRecorder(client, "test", "", clock), clock)
+    informers = InformerFactory(client, clock)
+    executor = PlanExecutor(client, informers, EventRecorder(client, "test", "", clock), clock)
     runner = ControllerRunner(Timed(informers, 1), executor, clock)
     runner.queue._failures["key"] = 20
     api.refuse = [service_unavailable("busy")]
@@ -131,7 +131,7 @@ async def test_a_refusal_for_one_object_does_not_put_off_what_is_due_for_others(
 async def test_a_refusal_ends_only_what_is_planned_for_its_object() -> None:
     api, clock = MemoryApi(), ManualClock()
     client = api.client()
-    executor = Executor(client, Informers(client, clock), EventRecorder(client, "test", "", clock), clock)
+    executor = PlanExecutor(client, InformerFactory(client, clock), EventRecorder(client, "test", "", clock), clock)
 
     def pod(name: str) -> Create:
         return Create(PODS, {"metadata": {"name": name, "namespace": "x"}})
@@ -147,7 +147,7 @@ async def test_a_refusal_ends_only_what_is_planned_for_its_object() -> None:
 async def test_who_stops_after_a_refusal_begins_no_other_slice() -> None:
     api, clock = MemoryApi(), ManualClock()
     client = api.client()
-    executor = Executor(client, Informers(client, clock), EventRecorder(client, "test", "", clock), clock)
+    executor = PlanExecutor(client, InformerFactory(client, clock), EventRecorder(client, "test", "", clock), clock)
     api.refuse = [service_unavailable("busy")]
     # The first object needs nothing, and is a slice of its own; the second one is refused beside the third.
     objects = [(), *([[Create(PODS, {"metadata": {"name": name, "namespace": "x"}})]] for name in "abcd")]
@@ -170,9 +170,9 @@ async def test_a_refusal_is_told_with_what_it_prevents(
     client = api.client()
     recorder = EventRecorder(client, "test", "", clock)
     monkeypatch.setattr(recorder, "event", lambda *words: told.append(words[-1]))
-    announce = Announce({}, None, ("FailedCreate", "no claim: {error}"), ("FailedCreate", "no pod"))
+    announce = OutcomeEvents({}, None, ("FailedCreate", "no claim: {error}"), ("FailedCreate", "no pod"))
     api.refuse = [refusal]
-    executor = Executor(client, Informers(client, clock), recorder, clock)
+    executor = PlanExecutor(client, InformerFactory(client, clock), recorder, clock)
     with pytest.raises(StatusError):
         await executor.execute("k", Plan([[Create(PODS, {"metadata": {"name": "a"}}, announce=announce)]]))
     assert told == events
@@ -183,8 +183,8 @@ async def test_only_what_is_new_is_told(monkeypatch: pytest.MonkeyPatch) -> None
     client = api.client()
     recorder = EventRecorder(client, "test", "", clock)
     monkeypatch.setattr(recorder, "event", lambda *words: told.append(words[-1]))
-    executor = Executor(client, Informers(client, clock), recorder, clock)
-    announce = Announce({}, ("SuccessfulCreate", "Created {name}"))
+    executor = PlanExecutor(client, InformerFactory(client, clock), recorder, clock)
+    announce = OutcomeEvents({}, ("SuccessfulCreate", "Created {name}"))
     pod = {"metadata": {"name": "a", "namespace": "x"}}
     for _ in range(2):
         await executor.execute("k", Plan([[Create(PODS, pod, exists_is_fine=True, announce=announce)]]))
@@ -194,8 +194,8 @@ async def test_only_what_is_new_is_told(monkeypatch: pytest.MonkeyPatch) -> None
 async def test_what_is_gone_already_needs_no_deletion() -> None:
     api, clock = MemoryApi(), ManualClock()
     client = api.client()
-    informers = Informers(client, clock)
-    executor = Executor(client, informers, EventRecorder(client, "test", "", clock), clock)
+    informers = InformerFactory(client, clock)
+    executor = PlanExecutor(client, informers, EventRecorder(client, "test", "", clock), clock)
     await executor.execute("k", Plan([[Delete(f"{PODS}/none")], [Patch(f"{PODS}/none/status", {"status": {}})]]))
     assert [line.split()[0] for line in api.log] == ["DELETE", "PATCH"]
 
@@ -216,7 +216,7 @@ async def test_nothing_is_adopted_by_an_owner_whose_deletion_the_cache_does_not_
     client = api.client()
     api.put(f"{PODS}/set", {"metadata": {"name": "set", **above}})
     api.put(f"{PODS}/p", {"metadata": {"name": "p"}})
-    executor = Executor(client, Informers(client, clock), EventRecorder(client, "test", "", clock), clock)
+    executor = PlanExecutor(client, InformerFactory(client, clock), EventRecorder(client, "test", "", clock), clock)
     adopt = Patch(f"{PODS}/p", {"metadata": {"ownerReferences": [{"uid": "u"}]}}, under=(f"{PODS}/set", "u"))
     await executor.execute("k", Plan([[adopt]]))
     assert ("ownerReferences" in api.objects[f"{PODS}/p"]["metadata"]) is adopted
@@ -226,9 +226,9 @@ async def test_a_deletion_is_seen_where_another_object_has_the_name_already() ->
     """As a StatefulSet's next pod does, when an eviction or the garbage collection has deleted the last one."""
     api, clock = MemoryApi(), ManualClock()
     client = api.client()
-    informers = Informers(client, clock)
+    informers = InformerFactory(client, clock)
     things = informers.of("/api/v1/things", Pod)
-    executor = Executor(client, informers, EventRecorder(client, "test", "", clock), clock)
+    executor = PlanExecutor(client, informers, EventRecorder(client, "test", "", clock), clock)
     api.put("/api/v1/things/db-0", {"metadata": {"name": "db-0", "uid": "first"}})
     task = asyncio.ensure_future(informers.run())
     await informers.synced()
@@ -247,13 +247,13 @@ async def test_a_wait_for_the_caches_that_is_given_up_leaves_no_traceback(caplog
     caplog.clear()
     api, clock = MemoryApi(), ManualClock()
     client = api.client()
-    informers = Informers(client, clock)
+    informers = InformerFactory(client, clock)
     informers.of("/api/v1/pods", Pod)
-    executor = Executor(client, informers, EventRecorder(client, "test", "", clock), clock)
+    executor = PlanExecutor(client, informers, EventRecorder(client, "test", "", clock), clock)
     await executor.execute("k", Plan([[Create(PODS, {"metadata": {"name": "a"}})]]))
     waits = asyncio.ensure_future(executor.caught_up("k"))
     await settle()
-    clock.advance(PATIENCE)
+    clock.advance(EXPECTATIONS_TIMEOUT_SECONDS)
     await waits
     await settle()
     gc.collect()
@@ -263,9 +263,9 @@ async def test_a_wait_for_the_caches_that_is_given_up_leaves_no_traceback(caplog
 async def test_keys_that_never_come_again_are_forgotten() -> None:
     api, clock = MemoryApi(), ManualClock()
     client = api.client()
-    informers = Informers(client, clock)
+    informers = InformerFactory(client, clock)
     informers.of("/api/v1/pods", Pod)
-    executor = Executor(client, informers, EventRecorder(client, "test", "", clock), clock)
+    executor = PlanExecutor(client, informers, EventRecorder(client, "test", "", clock), clock)
     kept: weakref.WeakSet[Key] = weakref.WeakSet()
     for number in range(20):
         kept.add(key := Key())
@@ -284,7 +284,7 @@ def test_a_path_tells_the_collection_and_the_key() -> None:
 class Picky(Controller):
     name = "picky"
 
-    def __init__(self, informers: Informers) -> None:
+    def __init__(self, informers: InformerFactory) -> None:
         self.pods = informers.of("/api/v1/pods", Pod)
         self.done: list[str] = []
 
@@ -303,9 +303,9 @@ async def test_an_odd_object_gets_an_event_and_stops_no_other() -> None:
     api, clock = MemoryApi(), ManualClock()
     client = api.client()
     recorder = EventRecorder(client, "test", "", clock)
-    informers = Informers(client, clock, recorder)
+    informers = InformerFactory(client, clock, recorder)
     controller = Picky(informers)
-    runner = ControllerRunner(controller, Executor(client, informers, recorder, clock), clock, workers=1)
+    runner = ControllerRunner(controller, PlanExecutor(client, informers, recorder, clock), clock, workers=1)
     running = [asyncio.ensure_future(run()) for run in (recorder.run, runner.run)]
     for name in ("odd", "web"):
         body = {"metadata": {"name": name, "namespace": "x", "uid": name}}

@@ -11,22 +11,22 @@ from typing import Any
 import httpx
 import pytest
 
-from kubeclient import servers as module
-from kubeclient.connections import CONNECT_SECONDS, Connections
-from kubeclient.servers import HURRY_SECONDS, Servers, listed
+from kubeclient import failover as module
+from kubeclient.connection_pool import CONNECT_SECONDS, ConnectionPool
+from kubeclient.failover import INITIAL_CONNECT_SECONDS, FailoverRoundTripper, read_server_urls
 from tests.unit.kubeclient.test_connections import OK, Script, reached, saying
 
 NOWHERE = "http://127.0.0.1:1"
 
 
-def among(first: str, *others: str) -> Servers:
-    def reach(server: str, connect_seconds: Callable[[], float]) -> Connections:
-        return Connections(server, None, connect_seconds=connect_seconds)
+def among(first: str, *others: str) -> FailoverRoundTripper:
+    def reach(server: str, connect_seconds: Callable[[], float]) -> ConnectionPool:
+        return ConnectionPool(server, None, connect_seconds=connect_seconds)
 
-    return Servers(first, lambda: others, reach)
+    return FailoverRoundTripper(first, lambda: others, reach)
 
 
-async def ask(servers: Servers, method: str = "GET") -> bytes:
+async def ask(servers: FailoverRoundTripper, method: str = "GET") -> bytes:
     reply = await servers.send(method, "/", {}, None, 5.0)
     try:
         return await reply.body()
@@ -87,8 +87,8 @@ async def test_when_none_answers_the_failure_is_told() -> None:
 
 @pytest.fixture
 def soon(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(module, "DOUBT_SECONDS", 0.02)
-    monkeypatch.setattr(module, "PATIENCE_SECONDS", 0.02)
+    monkeypatch.setattr(module, "PROBE_AFTER_SECONDS", 0.02)
+    monkeypatch.setattr(module, "READYZ_DELAY_SECONDS", 0.02)
     monkeypatch.setattr(module, "PAUSES", (0.02,) * 100)
 
 
@@ -129,11 +129,11 @@ async def test_a_silent_server_that_is_not_ready_is_left() -> None:
 async def test_a_server_whose_host_is_lost_is_left_without_a_question(monkeypatch: pytest.MonkeyPatch) -> None:
     async with reached(_say_nothing) as (_, first), reached(saying(OK)) as (served, second):
 
-        async def knock(connections: Connections) -> None:
+        async def knock(connections: ConnectionPool) -> None:
             if first.endswith(f":{connections._port}"):
                 await asyncio.Event().wait()
 
-        monkeypatch.setattr(Connections, "knock", knock)
+        monkeypatch.setattr(ConnectionPool, "knock", knock)
         servers = among(first, second)
         with pytest.raises(httpx.RemoteProtocolError):
             await ask(servers, "POST")
@@ -246,27 +246,27 @@ async def test_requests_of_a_closed_client_are_not_repeated() -> None:
 async def test_who_has_a_choice_waits_for_a_silent_server_only_briefly() -> None:
     asked: list[float] = []
 
-    def reach(server: str, connect_seconds: Callable[[], float]) -> Connections:
+    def reach(server: str, connect_seconds: Callable[[], float]) -> ConnectionPool:
         asked.append(connect_seconds())
-        return Connections(server, None)
+        return ConnectionPool(server, None)
 
     for others, seconds in (
         ((), CONNECT_SECONDS),
         ((NOWHERE,), CONNECT_SECONDS),
-        (((NOWHERE + "1",)), HURRY_SECONDS),
+        (((NOWHERE + "1",)), INITIAL_CONNECT_SECONDS),
     ):
         with pytest.raises(httpx.ConnectError):
-            await ask(Servers(NOWHERE, lambda others=others: others, reach))  # type: ignore[misc]
+            await ask(FailoverRoundTripper(NOWHERE, lambda others=others: others, reach))  # type: ignore[misc]
         assert asked[-1] == seconds
 
 
 def test_the_list_of_apiservers_is_read_leniently(tmp_path: Path) -> None:
     file = tmp_path / "apiservers"
-    assert listed(file) == []
+    assert read_server_urls(file) == []
     file.write_text("https://10.0.0.1:6443\nhttp://10.0.0.2:80\nnonsense\n\nhttps://[fd00::1]:6443")
-    assert listed(file) == ["https://10.0.0.1:6443", "https://[fd00::1]:6443"]
+    assert read_server_urls(file) == ["https://10.0.0.1:6443", "https://[fd00::1]:6443"]
     file.write_bytes(b"\xff\xfe")
-    assert listed(file) == []
+    assert read_server_urls(file) == []
 
 
 async def test_a_request_that_still_connects_when_its_server_is_left_goes_to_the_next() -> None:
@@ -284,19 +284,19 @@ async def test_a_request_that_still_connects_when_its_server_is_left_goes_to_the
 @pytest.fixture
 def full(monkeypatch: pytest.MonkeyPatch) -> set[str]:
     """The servers at which new connections time out. A watch needs one, as before HTTP/2 is there."""
-    found, connect = set[str](), Connections._connect
+    found, connect = set[str](), ConnectionPool._connect
 
-    async def attempt(connections: Connections, *how: Any) -> object:
+    async def attempt(connections: ConnectionPool, *how: Any) -> object:
         if f"http://127.0.0.1:{connections._port}" in found:
             raise httpx.ConnectTimeout("no answer")
         return await connect(connections, *how)
 
-    async def shared(connections: Connections, target: str, *_: object) -> None:
+    async def shared(connections: ConnectionPool, target: str, *_: object) -> None:
         if "watch" in target and f"http://127.0.0.1:{connections._port}" in found:
             await attempt(connections)
 
-    monkeypatch.setattr(Connections, "_get_shared", shared)
-    monkeypatch.setattr(Connections, "_connect", attempt)
+    monkeypatch.setattr(ConnectionPool, "_get_shared", shared)
+    monkeypatch.setattr(ConnectionPool, "_connect", attempt)
     return found
 
 
@@ -320,7 +320,7 @@ async def test_connections_to_a_crowded_server_are_kept(full: set[str], others: 
 async def test_a_request_that_hangs_at_a_crowded_server_goes_on_later(
     full: set[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(module, "CROWDED_SECONDS", 0.5)
+    monkeypatch.setattr(module, "OVERLOADED_SECONDS", 0.5)
     async with reached(saying(OK)) as (crowded, first), reached(saying(OK)) as (_, second):
         servers = among(first, second)
         full |= {first, second}
@@ -365,6 +365,6 @@ async def test_a_crowded_server_that_falls_silent_is_left(full: set[str], monkey
         full ^= {first, second}
         with pytest.raises(httpx.ConnectTimeout):
             await ask(servers)
-        monkeypatch.setattr(loop, "time", lambda now=loop.time: now() + module.CROWDED_SECONDS)
+        monkeypatch.setattr(loop, "time", lambda now=loop.time: now() + module.OVERLOADED_SECONDS)
         assert (await ask(servers), served.connections) == (b"ok", 1)
         await servers.close()

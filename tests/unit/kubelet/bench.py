@@ -5,15 +5,15 @@ from pathlib import Path
 from typing import Any
 
 from kubelet.agent import Agent
-from kubelet.containers.cgroups import CgroupTree
-from kubelet.machine import Machine
+from kubelet.containers.cgroups import CgroupManager
+from kubelet.machine import MachineInfo
 from kubelet.settings import KubeletSettings
 from tests.manual_clock import ManualClock
 from tests.unit.kubelet.fake_api import FakeApi, RecordedEvents
 from tests.unit.kubelet.fake_runtime import FakeRuntime
 from tests.unit.kubelet.turns import settled, without_threads
 
-MACHINE = Machine(4, 8 << 30, "6.1", "Debian", "id", "uuid", "boot", "amd64")
+MACHINE = MachineInfo(4, 8 << 30, "6.1", "Debian", "id", "uuid", "boot", "amd64")
 
 
 class Bench:
@@ -27,7 +27,7 @@ class Bench:
             "node-1", node_ip=("192.0.2.1",), root=folder / "kubelet", pod_log_dir=folder / "logs"
         )
         self.agent = Agent(settings, self.api, self.runtime, self.events, self.clock, MACHINE)
-        self.agent.cgroups = CgroupTree(folder / "cgroup")
+        self.agent.cgroups = CgroupManager(folder / "cgroup")
 
     async def until(self, condition: Callable[[], Any], seconds: float = 60.0) -> None:
         """Advances the time until the condition is true."""

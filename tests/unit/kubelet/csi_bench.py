@@ -9,11 +9,11 @@ from typing import Any
 from msgspec import structs
 
 from component_base.clock import SystemClock
-from component_base.http2.host import Http2Host
-from kubeclient.agreements.volumes import CSI_NODES
+from component_base.http2.host import GrpcServer
+from kubeclient.contracts.volumes import CSI_NODES
 from kubelet.pod import Pod
-from kubelet.volumes.csi.mounting import CsiVolumes
-from kubelet.volumes.csi.registry import Drivers, NodeInfo
+from kubelet.volumes.csi.mounting import CsiMounter
+from kubelet.volumes.csi.registry import CsiNodeInfoManager, PluginManager
 from tests.csi_driver import NAME, FolderDriver, serve
 from tests.manual_clock import ManualClock
 from tests.unit.kubelet.fake_api import FakeApi
@@ -50,16 +50,16 @@ class Bench:
         #: Whether the Node's status says at once which volumes are in use.
         self.reports = True
         self.clock = ManualClock(1_800_000_000.0)
-        self.drivers = Drivers(self.root, NodeInfo(self.api, "n"), SystemClock(), self._wake)
+        self.drivers = PluginManager(self.root, CsiNodeInfoManager(self.api, "n"), SystemClock(), self._wake)
         self.driver = FolderDriver(
             folder / "data", self.mounts, str(folder / "csi.sock"), *capabilities, kind=kind, devices=self
         )
         self.volumes = self.restarted()
-        self.hosts: list[Http2Host] = []
+        self.hosts: list[GrpcServer] = []
 
-    def restarted(self) -> CsiVolumes:
+    def restarted(self) -> CsiMounter:
         """As by a kubelet that was started again."""
-        return CsiVolumes(self.root, "n", self.api, self.drivers, self.mounts, self.clock, self._report)
+        return CsiMounter(self.root, "n", self.api, self.drivers, self.mounts, self.clock, self._report)
 
     def _report(self) -> None:
         if self.reports:

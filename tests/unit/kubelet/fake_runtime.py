@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from component_base.clock import Clock
 from component_base.rpc import Code
 from kubelet.containers.config import POD_UID
-from kubelet.cri.client import CriClient, RuntimeFailure
+from kubelet.cri.client import CriClient, CriError
 from skiff_pb.cri import runtime_pb2 as cri
 
 
@@ -51,7 +51,7 @@ class FakeRuntime(CriClient):
     def _note(self, call: str, name: str = "") -> None:
         self.calls.append(f"{call} {name}".strip())
         if call in self.fail:
-            raise RuntimeFailure(Code.UNKNOWN, self.fail[call])
+            raise CriError(Code.UNKNOWN, self.fail[call])
 
     def find(self, name: str) -> Made:
         """The newest attempt of a container."""
@@ -207,7 +207,7 @@ class FakeRuntime(CriClient):
 
     async def events(self) -> AsyncGenerator[cri.ContainerEventResponse, None]:
         if not self.boxes.get("events"):
-            raise RuntimeFailure(Code.UNIMPLEMENTED, "no events here")
+            raise CriError(Code.UNIMPLEMENTED, "no events here")
         yield cri.ContainerEventResponse()
 
     async def image_status(self, image: str) -> cri.Image | None:

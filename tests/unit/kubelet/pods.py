@@ -3,8 +3,8 @@
 from typing import Any
 
 from kubelet.containers.config import container_hash
-from kubelet.observed import ContainerSeen, PodSeen, SandboxSeen, State
 from kubelet.pod import Container, Pod, from_object
+from kubelet.runtime_state import RuntimeContainer, RuntimePod, RuntimeSandbox, State
 
 UID = "uid-1"
 
@@ -37,16 +37,16 @@ def make_pod(
     )
 
 
-def sandbox(ready: bool = True, attempt: int = 0, **more: Any) -> SandboxSeen:
+def sandbox(ready: bool = True, attempt: int = 0, **more: Any) -> RuntimeSandbox:
     values: dict[str, Any] = {"ips": ("10.0.0.5",)} | more
-    return SandboxSeen(id=f"sb{attempt}", ready=ready, attempt=attempt, **values)
+    return RuntimeSandbox(id=f"sb{attempt}", ready=ready, attempt=attempt, **values)
 
 
-def seen(pod: Pod, *containers: ContainerSeen, sandboxes: tuple[SandboxSeen, ...] | None = None) -> PodSeen:
-    return PodSeen(uid=pod.uid, sandboxes=(sandbox(),) if sandboxes is None else sandboxes, containers=containers)
+def seen(pod: Pod, *containers: RuntimeContainer, sandboxes: tuple[RuntimeSandbox, ...] | None = None) -> RuntimePod:
+    return RuntimePod(uid=pod.uid, sandboxes=(sandbox(),) if sandboxes is None else sandboxes, containers=containers)
 
 
-def _make(pod: Pod, name: str, state: State, attempt: int, **more: Any) -> ContainerSeen:
+def _make(pod: Pod, name: str, state: State, attempt: int, **more: Any) -> RuntimeContainer:
     container: Container | None = pod.container(name)
     assert container is not None
     values: dict[str, Any] = {
@@ -54,20 +54,20 @@ def _make(pod: Pod, name: str, state: State, attempt: int, **more: Any) -> Conta
         "spec_hash": container_hash(container),
         "image": container.image,
     } | more
-    return ContainerSeen(id=f"{name}-{attempt}", name=name, state=state, attempt=attempt, **values)
+    return RuntimeContainer(id=f"{name}-{attempt}", name=name, state=state, attempt=attempt, **values)
 
 
-def running(pod: Pod, name: str, attempt: int = 0, **more: Any) -> ContainerSeen:
+def running(pod: Pod, name: str, attempt: int = 0, **more: Any) -> RuntimeContainer:
     return _make(pod, name, State.RUNNING, attempt, started_at=100.0, **more)
 
 
-def created(pod: Pod, name: str, attempt: int = 0, **more: Any) -> ContainerSeen:
+def created(pod: Pod, name: str, attempt: int = 0, **more: Any) -> RuntimeContainer:
     return _make(pod, name, State.CREATED, attempt, **more)
 
 
-def exited(pod: Pod, name: str, code: int = 0, attempt: int = 0, at: float = 200.0, **more: Any) -> ContainerSeen:
+def exited(pod: Pod, name: str, code: int = 0, attempt: int = 0, at: float = 200.0, **more: Any) -> RuntimeContainer:
     return _make(pod, name, State.EXITED, attempt, exit_code=code, started_at=100.0, finished_at=at, **more)
 
 
-def unknown(pod: Pod, name: str) -> ContainerSeen:
+def unknown(pod: Pod, name: str) -> RuntimeContainer:
     return _make(pod, name, State.UNKNOWN, 0)

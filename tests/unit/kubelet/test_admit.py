@@ -7,10 +7,10 @@ import pytest
 from msgspec import structs
 
 from kubelet.pod import Pod
-from kubelet.sync.admit import NodeOffer, admit, pod_requests, victims
+from kubelet.sync.admit import NodeAdmissionInfo, admit, pod_requests, preemption_victims
 from tests.unit.kubelet.pods import make_pod
 
-NODE = NodeOffer(
+NODE = NodeAdmissionInfo(
     "node-1",
     labels={"kubernetes.io/os": "linux", "disk": "ssd", "rank": "3"},
     allocatable={"cpu": "2", "memory": "1Gi", "pods": "3"},
@@ -170,6 +170,6 @@ def test_few_and_unimportant_pods_end_for_a_critical_one(
     others = [OTHERS[name] for name in there.split()]
     has = {name: sum(float(pod_requests(one).get(name, 0)) for one in others) for name in ("cpu", "memory")}
     room = {"cpu": f"{has['cpu'] * 1000 + 1000 - cpu:.0f}m", "memory": has["memory"] + 1000 - memory}
-    node = NodeOffer("node-1", allocatable={**room, "pods": len(others) + 1 - pods})
+    node = NodeAdmissionInfo("node-1", allocatable={**room, "pods": len(others) + 1 - pods})
     newcomer = sized("new", 1000, priority=2_000_001_000)
-    assert {one.metadata.name for one in victims(newcomer, others, node)} == set(ended.split())
+    assert {one.metadata.name for one in preemption_victims(newcomer, others, node)} == set(ended.split())

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from apimachinery import Obj
-from kubelet.api import ApiInTurns
+from kubelet.api import ConcurrencyLimitedApi
 from tests.unit.kubelet.fake_api import FakeApi
 from tests.unit.kubelet.turns import settled
 
@@ -28,7 +28,7 @@ class Slow(FakeApi):
 
 async def test_only_so_many_requests_are_under_way() -> None:
     slow = Slow()
-    api = ApiInTurns(slow, 3)
+    api = ConcurrencyLimitedApi(slow, 3)
     asked = [asyncio.ensure_future(api.create("/x", {"number": number})) for number in range(10)]
     await settled()
     asked.pop(0).cancel()

@@ -7,12 +7,12 @@ from typing import Any
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from kubelet.containers.cgroups import CgroupTree, pod_cgroup_path
-from kubelet.containers.counters import LinkCounts, read_counters, read_links
+from kubelet.containers.cgroup_stats import InterfaceStats, read_counters, read_network_stats
+from kubelet.containers.cgroups import CgroupManager, pod_cgroup_path
 from kubelet.machine import read_machine
-from kubelet.observed import PodSeen, SandboxSeen
+from kubelet.runtime_state import RuntimePod, RuntimeSandbox
 from kubelet.server.cadvisor import cadvisor_metrics
-from kubelet.server.stats import Sample, Usage
+from kubelet.server.stats import StatsSample, Usage
 from kubelet.server.summary import network_stats
 from tests.unit.kubelet.pods import make_pod
 
@@ -40,7 +40,7 @@ SECOND = {
 }
 
 
-def lay_out(folder: Path, files: dict[str, str], path: str) -> CgroupTree:
+def lay_out(folder: Path, files: dict[str, str], path: str) -> CgroupManager:
     for name, text in files.items():
         file = folder / "cgroup" / name.format(path.strip("/"))
         file.parent.mkdir(parents=True, exist_ok=True)
@@ -48,7 +48,7 @@ def lay_out(folder: Path, files: dict[str, str], path: str) -> CgroupTree:
     disk = folder / "sys" / "dev" / "block" / "8:0"
     disk.mkdir(parents=True)
     (disk / "uevent").write_text("MAJOR=8\nMINOR=0\nDEVNAME=sda\nDEVTYPE=disk\n")
-    return CgroupTree(folder / "cgroup")
+    return CgroupManager(folder / "cgroup")
 
 
 @pytest.mark.parametrize("files", [FIRST, SECOND])
@@ -64,7 +64,7 @@ def test_counters_of_both_versions_of_cgroups(tmp_path: Path, files: dict[str, s
 
 
 def test_a_cgroup_that_has_ended_counts_nothing(tmp_path: Path) -> None:
-    assert read_counters(CgroupTree(tmp_path), "/gone").periods == 0
+    assert read_counters(CgroupManager(tmp_path), "/gone").periods == 0
 
 
 def test_the_network_of_a_process(tmp_path: Path) -> None:
@@ -76,8 +76,8 @@ def test_the_network_of_a_process(tmp_path: Path) -> None:
         "  eth0: 100 2 3 4 0 0 0 0 200 5 6 7 0 0 0 0",
     ]
     (tmp_path / "7" / "net" / "dev").write_text("\n".join(lines))
-    links = read_links(7, tmp_path)
-    assert links == {"eth0": (LinkCounts(100, 2, 3, 4), LinkCounts(200, 5, 6, 7))}
+    links = read_network_stats(7, tmp_path)
+    assert links == {"eth0": (InterfaceStats(100, 2, 3, 4), InterfaceStats(200, 5, 6, 7))}
     told = network_stats(links, 0.0)
     assert (told["name"], told["rxBytes"], told["txErrors"]) == ("eth0", 100, 6)
 
@@ -109,11 +109,11 @@ def test_dashboards_find_what_they_ask_for(tmp_path: Path, monkeypatch: pytest.M
     pod = make_pod("app")
     path = f"{pod_cgroup_path(pod)}/id"
     cgroups = lay_out(tmp_path, {**FIRST, "memory/{}/cgroup.procs": "7\n"}, path)
-    counts = LinkCounts(1, 2, 3, 4)
-    monkeypatch.setattr("kubelet.server.cadvisor.read_links", lambda process: {"eth0": (counts, counts)})
+    counts = InterfaceStats(1, 2, 3, 4)
+    monkeypatch.setattr("kubelet.server.cadvisor.read_network_stats", lambda process: {"eth0": (counts, counts)})
     use = Usage("id", "app", pod.metadata.name, "ns", pod.uid, 10.0, 2.5, 0.5, 100, 90, 80, 7, 1)
-    worker: Any = SimpleNamespace(pod=pod, seen=PodSeen(sandboxes=(SandboxSeen("box", True),)))
-    text = cadvisor_metrics(Sample(at=20.0, containers=(use,)), [worker], cgroups, "kubepods", read_machine())
+    worker: Any = SimpleNamespace(pod=pod, seen=RuntimePod(sandboxes=(RuntimeSandbox("box", True),)))
+    text = cadvisor_metrics(StatsSample(at=20.0, containers=(use,)), [worker], cgroups, "kubepods", read_machine())
     found: dict[str, list[dict[str, str]]] = {}
     for family in text_string_to_metric_families(text):
         for sample in family.samples:

@@ -12,11 +12,11 @@ import pytest
 from component_base.rpc import Code
 from cri_shim.stdio.log_file import LogFile
 from kubelet.containers.config import POD_UID
-from kubelet.cri.client import RuntimeFailure
-from kubelet.observed import ContainerSeen
+from kubelet.cri.client import CriError
+from kubelet.disk_cleanup import LOG_PERIOD, DiskCleaner, rename_large
+from kubelet.runtime_state import RuntimeContainer
 from kubelet.server.logs import FOLLOW_POLL, LogOptions, has_log, read_log
-from kubelet.storage import LOG_PERIOD, Storekeeper, rename_large
-from kubelet.sync.clean import prune, remove_all
+from kubelet.sync.container_gc import prune, remove_all
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.manual_clock import ManualClock
 from tests.unit.kubelet.fake_runtime import FakeRuntime
@@ -126,7 +126,7 @@ class Rotation:
             fleet=SimpleNamespace(workers={POD.uid: worker}),
         )
         self._clock = clock
-        self._task = asyncio.create_task(Storekeeper(agent).rotate_logs())
+        self._task = asyncio.create_task(DiskCleaner(agent).rotate_logs())
 
     async def round(self) -> None:
         await settled()
@@ -158,7 +158,7 @@ async def test_a_log_that_was_reopened_though_the_answer_was_lost_keeps_its_new_
     class Slow(FakeRuntime):
         async def reopen_log(self, container_id: str) -> None:
             path.write_bytes(b"new")
-            raise RuntimeFailure(Code.DEADLINE_EXCEEDED, "too late")
+            raise CriError(Code.DEADLINE_EXCEEDED, "too late")
 
     rotation = Rotation(path, Slow(clock), clock)
     await rotation.round()
@@ -183,7 +183,7 @@ def files_of(attempt: int) -> list[str]:
     return [log, f"{log}.6.gz", f"{log}.7", f".{log}.7.part", f"message-{attempt}"]
 
 
-async def ended(runtime: FakeRuntime, folder: Path, attempt: int) -> ContainerSeen:
+async def ended(runtime: FakeRuntime, folder: Path, attempt: int) -> RuntimeContainer:
     for name in files_of(attempt):
         (folder / name).touch()
     config = cri.ContainerConfig(metadata=cri.ContainerMetadata(name="a", attempt=attempt), labels={POD_UID: POD.uid})

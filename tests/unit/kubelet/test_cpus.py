@@ -11,10 +11,10 @@ import pytest
 
 from component_base.flags import FlagError
 from component_base.rpc import CallContext
-from kubelet.devices.cpus import Cpus, Place, from_flags, take
-from kubelet.devices.pod_devices import PodDevices
+from kubelet.devices.cpu_manager import CpuLocation, CpuTopology, from_flags, take_by_topology
+from kubelet.devices.device_manager import DeviceManager
 from kubelet.devices.pod_resources import PodResources
-from kubelet.devices.topology import Topology
+from kubelet.devices.topology import TopologyManager
 from skiff_pb.podresources import v1_pb2 as told
 from tests.unit.kubelet.bench import Bench
 from tests.unit.kubelet.test_settings import settings
@@ -22,15 +22,15 @@ from tests.unit.kubelet.turns import settled
 
 CASES = json.loads(Path(__file__).with_name("cpu_cases.json").read_text())
 #: A socket with four cores of two threads.
-EIGHT = {cpu: Place(0, 0, cpu % 4) for cpu in range(8)}
+EIGHT = {cpu: CpuLocation(0, 0, cpu % 4) for cpu in range(8)}
 
 
 def test_cpus_are_chosen_as_upstream_does() -> None:
     """Its function gave these answers."""
     assert len(CASES) == 60
     for places, free, count, answer in CASES:
-        cpus = {cpu: Place(*place) for cpu, place in enumerate(places)}
-        assert sorted(take(cpus, free, count)) == answer, (places, free, count)
+        cpus = {cpu: CpuLocation(*place) for cpu, place in enumerate(places)}
+        assert sorted(take_by_topology(cpus, free, count)) == answer, (places, free, count)
 
 
 def test_the_machine_and_what_is_reserved(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -41,8 +41,8 @@ def test_the_machine_and_what_is_reserved(tmp_path: Path, monkeypatch: pytest.Mo
         (about / "physical_package_id").write_text("0\n")
         (about / "thread_siblings_list").write_text(f"{place.core},{place.core + 4}\n")
         (about.parent / "node0").mkdir()
-    assert from_flags("static", (), "1500m", tmp_path) == Cpus(EIGHT, frozenset({0, 4}))
-    assert from_flags("static", [1, 2, 7], "3", tmp_path) == Cpus(EIGHT, frozenset({1, 2, 7}))
+    assert from_flags("static", (), "1500m", tmp_path) == CpuTopology(EIGHT, frozenset({0, 4}))
+    assert from_flags("static", [1, 2, 7], "3", tmp_path) == CpuTopology(EIGHT, frozenset({1, 2, 7}))
     assert settings("--reserved-cpus=1-2,2,7", "--system-reserved=cpu=1,memory=1Gi").reserved["cpu"] == "3"
     with pytest.raises(ValueError, match="static needs CPUs for the system"):
         from_flags("static", (), "0", tmp_path)
@@ -54,15 +54,17 @@ def test_the_machine_and_what_is_reserved(tmp_path: Path, monkeypatch: pytest.Mo
 
 @pytest.fixture
 def static(bench: Bench) -> Bench:
-    use(bench, Cpus(EIGHT, frozenset({0})))
+    use(bench, CpuTopology(EIGHT, frozenset({0})))
     return bench
 
 
-def use(bench: Bench, cpus: Cpus, topology: Topology | None = None) -> None:
+def use(bench: Bench, cpus: CpuTopology, topology: TopologyManager | None = None) -> None:
     """As after a restart of the kubelet with this policy."""
     agent = bench.agent
     agent.settings = replace(agent.settings, cpus=cpus)
-    agent.devices = PodDevices(agent.settings.root, bench.clock, agent._devices_changed, topology or Topology(), cpus)
+    agent.devices = DeviceManager(
+        agent.settings.root, bench.clock, agent._devices_changed, topology or TopologyManager(), cpus
+    )
 
 
 def pod(bench: Bench, name: str, cpu: str, **more: Any) -> str:
@@ -125,14 +127,14 @@ async def test_without_the_policy_containers_may_run_everywhere_again(
     monkeypatch.setattr("os.sched_getaffinity", lambda _: set(range(8)))
     alone = pod(static, "alone", "2")
     await static.until(lambda: static.phase(alone) == "Running")
-    use(static, Cpus({}))
+    use(static, CpuTopology({}))
     await static.until(lambda: limits(static, "alone") == ("0,1,2,3,4,5,6,7", 200_000))
 
 
 async def test_cpus_of_one_numa_node(bench: Bench) -> None:
     """Without a wish for nearness, the two that are left of the first node would be taken."""
-    nodes = {cpu: Place(cpu // 4, 0, cpu) for cpu in range(8)}
-    use(bench, Cpus(nodes, frozenset({0, 1})), Topology("single-numa-node", nodes=0b11))
+    nodes = {cpu: CpuLocation(cpu // 4, 0, cpu) for cpu in range(8)}
+    use(bench, CpuTopology(nodes, frozenset({0, 1})), TopologyManager("single-numa-node", nodes=0b11))
     path = pod(bench, "a", "3")
     await bench.until(lambda: bench.phase(path) == "Running")
     assert limits(bench, "a")[0] == "4,5,6"
@@ -173,7 +175,7 @@ async def test_what_a_pod_gets_while_the_disk_is_full_is_written_down_later(
 ) -> None:
     """Otherwise the next kubelet gives the same CPUs or devices to another pod."""
     full = Mock(side_effect=OSError(errno.ENOSPC, "No space left on device"))
-    monkeypatch.setattr("kubelet.devices.pod_devices.write_private", full)
+    monkeypatch.setattr("kubelet.devices.device_manager.write_private", full)
     alone = pod(static, "alone", "2")
     await settled()
     assert 0 < full.call_count < 5, "it waits between attempts"
@@ -190,7 +192,7 @@ async def test_others_get_back_the_cpus_of_a_pod_that_ends_while_the_disk_is_ful
     await static.until(lambda: all(static.phase(one) == "Running" for one in paths))
     await static.until(lambda: limits(static, "shared")[0] == "0,2,3,4,6,7")
     full = Mock(side_effect=OSError(errno.ENOSPC, "No space left on device"))
-    monkeypatch.setattr("kubelet.devices.pod_devices.write_private", full)
+    monkeypatch.setattr("kubelet.devices.device_manager.write_private", full)
     static.api.delete_pod(paths[1])
     await settled()
     assert full.called

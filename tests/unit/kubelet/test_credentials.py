@@ -14,7 +14,13 @@ from apimachinery.errors import StatusError
 from component_base.pki import CertificateAuthority, Usage
 from component_base.rng import seeded
 from kubeclient import certificate_files
-from kubeclient.certificate_request import RequestRefused, client_wish, obtain, serving_wish, signing_request
+from kubeclient.certificate_request import (
+    CertificateRequestError,
+    client_subject,
+    request_certificate,
+    serving_subject,
+    signing_request,
+)
 from kubeclient.kubeconfig import KubeConfig, document
 from kubelet.credentials.bootstrap import ServingCertificate, rotate_client
 from kubelet.settings import KubeletSettings, flags, from_flags, parse_taints
@@ -53,7 +59,7 @@ class Signer:
 async def test_a_client_certificate_is_asked_for_and_waited_for() -> None:
     clock = QuickClock(NOW)
     signer = Signer(clock)
-    pair = await obtain(signer, clock, client_wish("n"))
+    pair = await request_certificate(signer, clock, client_subject("n"))
     assert signer.asked["spec"]["signerName"] == "kubernetes.io/kube-apiserver-client-kubelet"
     assert signer.asked["spec"]["usages"] == ["digital signature", "client auth"]
     assert (
@@ -63,15 +69,15 @@ async def test_a_client_certificate_is_asked_for_and_waited_for() -> None:
 
 async def test_a_denied_request_says_so() -> None:
     clock = QuickClock(NOW)
-    with pytest.raises(RequestRefused, match="Denied: no"):
-        await obtain(Signer(clock, deny=True), clock, client_wish("n"))
+    with pytest.raises(CertificateRequestError, match="Denied: no"):
+        await request_certificate(Signer(clock, deny=True), clock, client_subject("n"))
 
 
 def test_a_serving_request_names_the_node() -> None:
     from cryptography.hazmat.primitives.asymmetric import ec
 
     request = x509.load_pem_x509_csr(
-        signing_request(serving_wish("n", ["192.0.2.1"]), ec.generate_private_key(ec.SECP256R1()))
+        signing_request(serving_subject("n", ["192.0.2.1"]), ec.generate_private_key(ec.SECP256R1()))
     )
     names = request.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     assert names.get_values_for_type(x509.DNSName) == ["n"]
@@ -224,7 +230,7 @@ async def test_a_renewed_serving_certificate_that_could_not_be_written_is_not_ta
     clock = QuickClock(NOW)
     pair = CertificateAuthority.create("ca", clock=clock).issue("n", ips=["192.0.2.1"], usages=Usage.SERVER, days=10)
     serving = ServingCertificate(KubeletSettings("n", cert_dir=tmp_path, rotate_server_certificates=True), clock)
-    monkeypatch.setattr("kubelet.credentials.bootstrap.obtain", AsyncMock(return_value=pair))
+    monkeypatch.setattr("kubelet.credentials.bootstrap.request_certificate", AsyncMock(return_value=pair))
     monkeypatch.setattr(clock, "sleep", AsyncMock(side_effect=EOFError))
     serving.key.mkdir()  # as on a full disk, the file cannot be written
     with pytest.raises(IsADirectoryError):

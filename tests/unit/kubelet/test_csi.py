@@ -10,20 +10,20 @@ import pytest
 
 from apimachinery.errors import StatusError
 from component_base.rpc import Code
-from kubeclient.agreements.volumes import CSI_NODES, CsiVolume
-from kubelet.containers.facts import NodeFacts
+from kubeclient.contracts.volumes import CSI_NODES, CsiVolume
+from kubelet.containers.config_inputs import NodeProperties
 from kubelet.pod import Pod
 from kubelet.volumes import mounts, usage
-from kubelet.volumes.claims import ClaimedVolume, find_claimed
 from kubelet.volumes.csi import driver, records
-from kubelet.volumes.csi.driver import of_pod, of_volume
-from kubelet.volumes.csi.mounting import ATTACH_PATIENCE, REPUBLISH
-from kubelet.volumes.csi.records import DriverRecord
-from kubelet.volumes.csi.registry import NODE_IDS, NodeInfo, VolumeLimits
-from kubelet.volumes.disks import Disks
-from kubelet.volumes.payload import AttachLimitReached, NotAttachedYet, VolumeError
-from kubelet.volumes.setup import PodVolumes
-from kubelet.volumes.usage import VolumeMeter, VolumeUse
+from kubelet.volumes.csi.driver import source_from_inline_volume, source_from_pv
+from kubelet.volumes.csi.mounting import ATTACH_LIMIT_TIMEOUT, REPUBLISH
+from kubelet.volumes.csi.records import CsiVolumeRecord
+from kubelet.volumes.csi.registry import NODE_IDS, CsiNodeInfoManager, VolumeLimitUpdater
+from kubelet.volumes.disks import VolumeMounter
+from kubelet.volumes.payload import AttachLimitError, NotAttachedError, VolumeError
+from kubelet.volumes.persistent_volumes import ClaimedVolume, mount_claimed_volumes
+from kubelet.volumes.usage import VolumeStats, VolumeStatsCollector
+from kubelet.volumes.volume_manager import VolumeManager
 from skiff_pb.csi import csi_pb2 as csi
 from tests.csi_driver import NAME
 from tests.unit.kubelet.csi_bench import DRIVERS, NODE, Make, pod, volume
@@ -63,7 +63,7 @@ async def test_plugins_of_other_kinds_are_told_that_they_are_not_used(make: Make
 async def test_a_volume_is_staged_once_and_published_to_each_pod(make: Make) -> None:
     bench = make(CAN.STAGE_UNSTAGE_VOLUME)
     await bench.register()
-    source = of_volume("pv", volume(fsType="ext4"), read_only=False)
+    source = source_from_pv("pv", volume(fsType="ext4"), read_only=False)
     path, ours = await bench.volumes.bring(pod(fsGroup=7), source)
     assert (path, ours) == (str(bench.root / "pods/uid-1/volumes/kubernetes.io~csi/pv/mount"), True)
     await bench.volumes.bring(pod(), source)
@@ -83,7 +83,7 @@ async def test_a_driver_that_dies_in_the_middle_is_asked_to_undo_it(make: Make) 
     bench = make(CAN.STAGE_UNSTAGE_VOLUME)
     await bench.register()
     bench.driver.fail["Publish"] = Code.UNAVAILABLE
-    source = of_volume("pv", volume(), read_only=False)
+    source = source_from_pv("pv", volume(), read_only=False)
     with pytest.raises(VolumeError, match="rpc error: code = Unavailable desc = as the test wants it"):
         await bench.volumes.bring(pod(), source)
     assert bench.mounts.points, "it is staged"
@@ -103,7 +103,7 @@ async def test_what_a_driver_does_not_know_needs_no_undoing(
     await bench.register()
     bench.driver.fail = dict.fromkeys(("Stage", "Publish", "Unpublish", "Unstage"), Code.NOT_FOUND)
     with pytest.raises(VolumeError, match="code = NotFound"):
-        await bench.volumes.bring(pod(), of_volume("pv", volume(), read_only=False))
+        await bench.volumes.bring(pod(), source_from_pv("pv", volume(), read_only=False))
     await bench.volumes.take_back("uid-1")
     assert (bench.driver.names, bench.volumes.writable()) == ([first], [])
 
@@ -111,7 +111,7 @@ async def test_what_a_driver_does_not_know_needs_no_undoing(
 async def test_what_is_mounted_is_unmounted_even_if_a_later_call_was_refused(make: Make) -> None:
     bench = make(CAN.STAGE_UNSTAGE_VOLUME)
     await bench.register()
-    source = of_volume("pv", volume(), read_only=False)
+    source = source_from_pv("pv", volume(), read_only=False)
     volumes = bench.volumes
     for refused in ("Publish", "Stage"):
         bench.driver.fail = {refused: Code.INTERNAL}
@@ -129,7 +129,7 @@ async def test_what_is_mounted_is_unmounted_even_if_a_later_call_was_refused(mak
 async def test_a_pod_ends_although_its_volume_stays_staged(make: Make) -> None:
     bench = make(CAN.STAGE_UNSTAGE_VOLUME)
     await bench.register()
-    source = of_volume("pv", volume(), read_only=False)
+    source = source_from_pv("pv", volume(), read_only=False)
     await bench.volumes.bring(pod(), source)
     bench.driver.fail = {"Unstage": Code.INTERNAL}
     await bench.volumes.take_back("uid-1")
@@ -149,7 +149,7 @@ async def test_a_pod_ends_although_its_volume_stays_staged(make: Make) -> None:
 async def test_the_next_pod_stages_a_volume_again_that_could_not_be_unstaged(make: Make) -> None:
     bench = make(CAN.STAGE_UNSTAGE_VOLUME)
     await bench.register()
-    source = of_volume("pv", volume(), read_only=False)
+    source = source_from_pv("pv", volume(), read_only=False)
     await bench.volumes.bring(pod(), source)
     bench.driver.fail = {"Unstage": Code.INTERNAL}
     await bench.volumes.take_back("uid-1")
@@ -165,7 +165,7 @@ async def test_the_next_pod_stages_a_volume_again_that_could_not_be_unstaged(mak
 async def test_a_volume_that_was_deleted_while_mounted_is_unmounted(make: Make) -> None:
     bench = make(CAN.STAGE_UNSTAGE_VOLUME)
     await bench.register()
-    await bench.volumes.bring(pod(), of_volume("pv", volume(), read_only=False))
+    await bench.volumes.bring(pod(), source_from_pv("pv", volume(), read_only=False))
     assert bench.mounts.points
     bench.driver.fail = dict.fromkeys(("Unpublish", "Unstage"), Code.NOT_FOUND)
     await bench.volumes.take_back("uid-1")
@@ -180,7 +180,7 @@ async def test_a_driver_that_hangs_is_given_up_and_asked_to_undo_it(
     bench.driver.hang = {"Stage"}
     monkeypatch.setattr(driver, "TIMEOUT", 0.05)
     with pytest.raises(VolumeError, match="rpc error: code = DeadlineExceeded desc = context deadline exceeded"):
-        await bench.volumes.bring(pod(), of_volume("pv", volume(), read_only=False))
+        await bench.volumes.bring(pod(), source_from_pv("pv", volume(), read_only=False))
     monkeypatch.undo()
     await bench.volumes.take_back("uid-1")
     assert bench.driver.names == ["Stage", "Unpublish", "Unstage"]
@@ -192,7 +192,9 @@ async def test_what_a_driver_refuses_is_told_with_the_volume(make: Make) -> None
 
     async def told(user: Pod) -> str:
         with pytest.raises(VolumeError) as error:
-            await find_claimed(bench.api, user, NodeFacts("n"), bench.volumes, Disks(Path("unused"), mounts))
+            await mount_claimed_volumes(
+                bench.api, user, NodeProperties("n"), bench.volumes, VolumeMounter(Path("unused"), mounts)
+            )
         return str(error.value)
 
     source = {"name": "data", "persistentVolumeClaim": {"claimName": "data"}}
@@ -218,13 +220,13 @@ async def test_a_volume_that_has_to_be_attached_waits_for_it(make: Make) -> None
     bench = make()
     bench.about(attachRequired=True)
     await bench.register()
-    source = of_volume("pv", volume(), read_only=True)
+    source = source_from_pv("pv", volume(), read_only=True)
     name = CsiVolume(NAME, "v1").attachment("n")
-    with pytest.raises(NotAttachedYet, match=f"volume v1 has GET error for volume attachment {name}: "):
+    with pytest.raises(NotAttachedError, match=f"volume v1 has GET error for volume attachment {name}: "):
         await bench.volumes.bring(pod(), source)
     path = f"/apis/storage.k8s.io/v1/volumeattachments/{name}"
     bench.api.put(path, {"metadata": {"name": name}, "status": {"attached": False}})
-    with pytest.raises(NotAttachedYet, match="volume v1 is not attached"):
+    with pytest.raises(NotAttachedError, match="volume v1 is not attached"):
         await bench.volumes.bring(pod(), source)
     status = {"attached": True, "attachmentMetadata": {"device": "/dev/x"}}
     bench.api.put(path, {"metadata": {"name": name}, "status": status})
@@ -237,7 +239,7 @@ async def test_a_volume_for_one_pod_has_no_second(make: Make) -> None:
     bench = make()
     await bench.register()
     alone = {**volume(), "accessModes": ["ReadWriteOncePod"]}
-    source = of_volume("pv", alone, read_only=False)
+    source = source_from_pv("pv", alone, read_only=False)
     await bench.volumes.bring(pod(), source)
     with pytest.raises(VolumeError, match="already in use by another pod"):
         await bench.volumes.bring(pod("uid-2"), source)
@@ -249,8 +251,8 @@ async def test_pods_keep_a_volume_for_one_pod_that_an_earlier_version_gave_to_bo
     bench = make()
     await bench.register()
     for uid in ("uid-1", "uid-2"):
-        await bench.volumes.bring(pod(uid), of_volume("pv", volume(), read_only=False))
-    alone = of_volume("pv", {**volume(), "accessModes": ["ReadWriteOncePod"]}, read_only=False)
+        await bench.volumes.bring(pod(uid), source_from_pv("pv", volume(), read_only=False))
+    alone = source_from_pv("pv", {**volume(), "accessModes": ["ReadWriteOncePod"]}, read_only=False)
     later = bench.restarted()
     for uid in ("uid-1", "uid-2"):
         await later.bring(pod(uid), alone)
@@ -264,12 +266,12 @@ async def test_a_pod_leaves_a_node_that_stays_full(make: Make, zone: str, count:
     path = f"/apis/storage.k8s.io/v1/volumeattachments/{CsiVolume(NAME, 'v1').attachment('n')}"
     refused = {"attached": False, "attachError": {"message": "no slot left", "errorCode": Code.RESOURCE_EXHAUSTED}}
     bench.api.put(path, {"metadata": {"name": "a"}, "status": refused})
-    source = of_volume("pv", volume(), read_only=False)
-    with pytest.raises(NotAttachedYet):
+    source = source_from_pv("pv", volume(), read_only=False)
+    with pytest.raises(NotAttachedError):
         await bench.volumes.bring(pod(), source)
-    bench.clock.advance(ATTACH_PATIENCE)
+    bench.clock.advance(ATTACH_LIMIT_TIMEOUT)
     bench.driver.most, bench.driver.topology = 4, {"zone": zone}
-    with pytest.raises(AttachLimitReached, match="Node has reached its volume attachment limit"):
+    with pytest.raises(AttachLimitError, match="Node has reached its volume attachment limit"):
         await bench.volumes.bring(pod(), source)
     assert bench.listed[0]["allocatable"] == {"count": count}, "so that the scheduler sends no more pods"
 
@@ -277,7 +279,7 @@ async def test_a_pod_leaves_a_node_that_stays_full(make: Make, zone: str, count:
 async def test_a_node_is_not_written_again_if_its_drivers_say_the_same() -> None:
     api, answer = FakeApi(), csi.NodeGetInfoResponse(node_id="7", max_volumes_per_node=5)
     api.put(NODE, {"metadata": {"name": "n"}})
-    info, names = NodeInfo(api, "n"), ("a.example.com", "b.example.com")
+    info, names = CsiNodeInfoManager(api, "n"), ("a.example.com", "b.example.com")
     for name in names:
         await info.install(name, answer)
     for entry in api.objects[f"{CSI_NODES}/n"]["spec"]["drivers"]:
@@ -290,7 +292,7 @@ async def test_a_node_is_not_written_again_if_its_drivers_say_the_same() -> None
 
 async def test_a_driver_is_asked_again_how_many_volumes_the_node_can_have(make: Make) -> None:
     bench = make()
-    limits = VolumeLimits(bench.drivers, bench.api, bench.clock)
+    limits = VolumeLimitUpdater(bench.drivers, bench.api, bench.clock)
     task = asyncio.create_task(limits.run())
     await bench.register()
     limits.drivers_changed()
@@ -311,7 +313,7 @@ async def test_a_volume_is_mounted_when_the_node_says_that_it_is_in_use(make: Ma
     path = f"/apis/storage.k8s.io/v1/volumeattachments/{CsiVolume(NAME, 'v1').attachment('n')}"
     attachment = {"metadata": {"name": "a"}, "status": {"attached": True}}
     bench.api.put(path, attachment)
-    source = of_volume("pv", volume(), read_only=False)
+    source = source_from_pv("pv", volume(), read_only=False)
 
     task = asyncio.create_task(bench.volumes.bring(pod(), source))
     await until(bench.volumes.in_use)
@@ -340,7 +342,7 @@ async def test_what_the_node_said_for_an_earlier_pod_does_not_count(make: Make) 
     await bench.register()
     path = f"/apis/storage.k8s.io/v1/volumeattachments/{CsiVolume(NAME, 'v1').attachment('n')}"
     bench.api.put(path, {"metadata": {"name": "a"}, "status": {"attached": True}})
-    source = of_volume("pv", volume(), read_only=False)
+    source = source_from_pv("pv", volume(), read_only=False)
     await bench.volumes.bring(pod(), source)
     bench.reports = False
     await bench.volumes.take_back("uid-1")
@@ -361,7 +363,7 @@ async def test_a_pod_can_end_before_its_volume_is_staged(make: Make) -> None:
     bench.reports = False
     path = f"/apis/storage.k8s.io/v1/volumeattachments/{CsiVolume(NAME, 'v1').attachment('n')}"
     bench.api.put(path, {"metadata": {"name": "a"}, "status": {"attached": True}})
-    task = asyncio.create_task(bench.volumes.bring(pod(), of_volume("pv", volume(), read_only=False)))
+    task = asyncio.create_task(bench.volumes.bring(pod(), source_from_pv("pv", volume(), read_only=False)))
     await until(bench.volumes.in_use)
     task.cancel()
     await asyncio.wait([task])
@@ -371,24 +373,24 @@ async def test_a_pod_can_end_before_its_volume_is_staged(make: Make) -> None:
 
 async def test_half_of_a_record_is_not_read(make: Make) -> None:
     bench = make()
-    staged = DriverRecord(NAME, "v1", "", str(bench.root / "plugins/kubernetes.io/csi/volumeDevices/staging/pv"))
+    staged = CsiVolumeRecord(NAME, "v1", "", str(bench.root / "plugins/kubernetes.io/csi/volumeDevices/staging/pv"))
     with pytest.MonkeyPatch.context() as full_disk:
         full_disk.setattr(Path, "replace", lambda *_: None)
         records.note_staged(staged)
-    assert records.without_pods(bench.root, {}) == {}
+    assert records.load_orphaned(bench.root, {}) == {}
     records.note_staged(staged)
-    assert records.without_pods(bench.root, {}) == {staged.staging: staged}
+    assert records.load_orphaned(bench.root, {}) == {staged.staging: staged}
     damaged = bench.root / "pods/u/volumes" / records.FOLDER / "v" / records.NAME  # as by a power cut
     for file in (damaged, Path(f"{staged.staging}.json")):
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_bytes(b"")
-    assert (records.of_pods(bench.root), records.without_pods(bench.root, {})) == ({}, {})
+    assert (records.load_published(bench.root), records.load_orphaned(bench.root, {})) == ({}, {})
 
 
 async def test_a_block_volume_is_a_device(make: Make) -> None:
     bench = make(CAN.STAGE_UNSTAGE_VOLUME)
     await bench.register()
-    source = of_volume("pv", {**volume(), "volumeMode": "Block"}, read_only=False)
+    source = source_from_pv("pv", {**volume(), "volumeMode": "Block"}, read_only=False)
     path, ours = await bench.volumes.bring(pod(fsGroup=7), source)
     devices = bench.root / "plugins/kubernetes.io/csi/volumeDevices"
     assert (path, ours) == (str(devices / "publish/pv/uid-1"), False)
@@ -399,7 +401,7 @@ async def test_a_block_volume_is_a_device(make: Make) -> None:
     assert [one for one in devices.rglob("*") if one.name not in ("publish", "staging")] == []
 
 
-class Prepared(PodVolumes):
+class Prepared(VolumeManager):
     """One volume, without a PodVolumes."""
 
     def __init__(self, path: str) -> None:
@@ -415,10 +417,10 @@ class Prepared(PodVolumes):
 async def test_a_driver_measures_its_volumes_once_a_minute(make: Make) -> None:
     bench, owner = make(CAN.GET_VOLUME_STATS), pod()
     await bench.register()
-    path, _ = await bench.volumes.bring(owner, of_volume("pv", volume(), read_only=False))
-    meter = VolumeMeter(Prepared(path), bench.volumes, bench.clock)
+    path, _ = await bench.volumes.bring(owner, source_from_pv("pv", volume(), read_only=False))
+    meter = VolumeStatsCollector(Prepared(path), bench.volumes, bench.clock)
     for _ in range(2):
-        assert await meter.look([owner]) == {(owner.uid, "own"): VolumeUse(100, 40, 60, 10, 7, 3)}
+        assert await meter.look([owner]) == {(owner.uid, "own"): VolumeStats(100, 40, 60, 10, 7, 3)}
     assert bench.driver.names == ["Publish", "GetVolumeStatsRequest"]
     bench.clock.advance(60.0)
     bench.driver.fail["GetVolumeStatsRequest"] = Code.UNAVAILABLE
@@ -430,18 +432,18 @@ async def test_a_driver_measures_its_volumes_once_a_minute(make: Make) -> None:
 async def test_statistics_do_not_wait_for_a_driver_that_hangs(make: Make, monkeypatch: pytest.MonkeyPatch) -> None:
     bench, owner = make(CAN.GET_VOLUME_STATS), pod()
     await bench.register()
-    path, _ = await bench.volumes.bring(owner, of_volume("pv", volume(), read_only=False))
-    monkeypatch.setattr(driver.Driver, "can", lambda self, _: asyncio.Event().wait())
-    monkeypatch.setattr(usage, "PATIENCE", 0.01)
+    path, _ = await bench.volumes.bring(owner, source_from_pv("pv", volume(), read_only=False))
+    monkeypatch.setattr(driver.CsiNodeClient, "can", lambda self, _: asyncio.Event().wait())
+    monkeypatch.setattr(usage, "CSI_TIMEOUT", 0.01)
     async with asyncio.timeout(10):
-        assert await VolumeMeter(Prepared(path), bench.volumes, bench.clock).look([owner]) == {}
+        assert await VolumeStatsCollector(Prepared(path), bench.volumes, bench.clock).look([owner]) == {}
 
 
 async def test_a_volume_of_the_pods_own_tells_the_driver_about_the_pod(make: Make) -> None:
     bench = make()
     await bench.register()
     owner = pod()
-    own = of_pod(owner, (owner.spec.volumes or [])[0])
+    own = source_from_inline_volume(owner, (owner.spec.volumes or [])[0])
     with pytest.raises(VolumeError, match=r'volume mode "Ephemeral" not supported by driver .* \["Persistent"\]'):
         await bench.volumes.bring(owner, own)
     requests = [{"audience": "vault"}]
@@ -472,7 +474,7 @@ async def test_whose_task_a_pods_group_is(
     bench = make(*capabilities)
     bench.about(fsGroupPolicy=policy)
     await bench.register()
-    source = of_volume("pv", volume(fsType=fs_type), read_only=False)
+    source = source_from_pv("pv", volume(fsType=fs_type), read_only=False)
     assert (await bench.volumes.bring(pod(fsGroup=7), source))[1] == ours
     told = bench.driver.calls[-1].volume_capability.mount.volume_mount_group
     assert told == ("7" if capabilities else "")
@@ -483,9 +485,11 @@ async def test_a_volume_that_fails_does_not_keep_the_next_one_waiting(make: Make
     bench.about(volumeLifecycleModes=["Ephemeral"])
     await bench.register()
     listed = [{"name": name, "csi": {"driver": driver}} for name, driver in (("a", "absent"), ("b", NAME))]
-    disks = Disks(bench.root, bench.mounts)
+    disks = VolumeMounter(bench.root, bench.mounts)
     with pytest.raises(VolumeError, match="driver name absent not found"):
-        await find_claimed(bench.api, make_pod("a", volumes=listed), NodeFacts("n", ()), bench.volumes, disks)
+        await mount_claimed_volumes(
+            bench.api, make_pod("a", volumes=listed), NodeProperties("n", ()), bench.volumes, disks
+        )
     assert bench.driver.names == ["Publish"]
 
 
@@ -493,7 +497,7 @@ async def test_secrets_are_the_volumes_own(make: Make) -> None:
     bench = make()
     await bench.register()
     reference = {"namespace": "disks", "name": "key"}
-    source = of_volume("pv", volume(nodePublishSecretRef=reference), read_only=False)
+    source = source_from_pv("pv", volume(nodePublishSecretRef=reference), read_only=False)
     with pytest.raises(StatusError):
         await bench.volumes.bring(pod(), source)
     bench.api.put("/api/v1/namespaces/disks/secrets/key", {"metadata": {"name": "key"}, "data": {"a": "Yg=="}})
@@ -505,7 +509,7 @@ async def test_a_driver_may_renew_what_is_in_a_volume(make: Make) -> None:
     bench = make()
     bench.about(requiresRepublish=True)
     await bench.register()
-    first, second = (of_volume(name, volume(volumeHandle=name), read_only=False) for name in ("a", "b"))
+    first, second = (source_from_pv(name, volume(volumeHandle=name), read_only=False) for name in ("a", "b"))
     for turn in (1, 2):
         assert bench.volumes.is_due("uid-1") == (turn == 2)
         for source in (first, second, first):
@@ -520,7 +524,7 @@ async def test_a_volume_is_not_ready_only_because_its_driver_has_mounted_somethi
     """Drivers for secrets mount an empty file system first, and then fetch its files."""
     bench = make()
     await bench.register()
-    source = of_volume("pv", volume(), read_only=False)
+    source = source_from_pv("pv", volume(), read_only=False)
     bench.driver.fail["Publish"] = Code.DEADLINE_EXCEEDED
     with pytest.raises(VolumeError):
         await bench.volumes.bring(pod(), source)
@@ -540,7 +544,7 @@ async def test_only_a_call_of_the_driver_puts_its_next_renewal_off(make: Make) -
     bench.about(requiresRepublish=True)
     await bench.register()
     for _ in range(3):
-        await bench.volumes.bring(pod(), of_volume("pv", volume(), read_only=False))
+        await bench.volumes.bring(pod(), source_from_pv("pv", volume(), read_only=False))
         bench.clock.advance(REPUBLISH / 2)
     assert bench.driver.names == ["Publish"] * 2
 
@@ -550,6 +554,6 @@ async def test_a_driver_that_wants_no_more_renewals_gets_none(make: Make) -> Non
     await bench.register()
     for wants in (True, False):
         bench.about(requiresRepublish=wants)
-        await bench.volumes.bring(pod(), of_volume("pv", volume(), read_only=False))
+        await bench.volumes.bring(pod(), source_from_pv("pv", volume(), read_only=False))
         bench.clock.advance(REPUBLISH)
     assert not bench.volumes.is_due("uid-1")

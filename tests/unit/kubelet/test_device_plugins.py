@@ -17,14 +17,14 @@ from msgspec import structs
 from component_base.clock import SystemClock
 from component_base.http2.channel import Http2Channel
 from component_base.rpc import RpcError
-from kubelet.devices.claims import DeviceDrivers, PodClaims, Prepared, PreparedClaim
-from kubelet.devices.cpus import Cpus
+from kubelet.devices.cpu_manager import CpuTopology
+from kubelet.devices.device_manager import FILE, DeviceManager
+from kubelet.devices.dra_manager import DraDriverRegistry, DraManager, PreparedClaim, PreparedDevice
 from kubelet.devices.plugins import DeviceError, TopologyError
-from kubelet.devices.pod_devices import FILE, PodDevices
 from kubelet.devices.pod_resources import SERVICES, PodResources
-from kubelet.devices.topology import Topology
+from kubelet.devices.topology import TopologyManager
 from kubelet.pod import Pod, Resources
-from kubelet.volumes.csi.registry import Drivers, NodeInfo
+from kubelet.volumes.csi.registry import CsiNodeInfoManager, PluginManager
 from skiff_pb.podresources import v1_pb2 as told
 from tests.device_plugin import DevicePlugin
 from tests.unit.kubelet.fake_api import FakeApi
@@ -36,7 +36,7 @@ GPU = "example.com/gpu"
 class Bench:
     def __init__(self, root: Path) -> None:
         self.root, self.folder = root, root / "device-plugins"
-        self.topology = Topology()
+        self.topology = TopologyManager()
         self.changed: set[str] = set()
         self.plugins: list[DevicePlugin] = []
         self.start()
@@ -45,7 +45,7 @@ class Bench:
         def changed(pods: set[str] | None) -> None:
             self.changed.update(pods or ())
 
-        self.devices = PodDevices(self.root, SystemClock(), changed, self.topology, Cpus({}))
+        self.devices = DeviceManager(self.root, SystemClock(), changed, self.topology, CpuTopology({}))
         self.task = asyncio.create_task(self.devices.plugins.run())
 
     async def restart(self) -> None:
@@ -120,7 +120,7 @@ async def test_a_container_gets_what_the_plugin_answers(bench: Bench) -> None:
 @pytest.mark.parametrize(("by_pod", "given"), [(False, ["1", "2"]), (True, ["2", "3"])])
 async def test_devices_that_are_near_to_each_other(bench: Bench, by_pod: bool, given: list[str]) -> None:
     near = {"1": 0, "2": 1, "3": 1}
-    bench.topology = Topology("single-numa-node", by_pod, nodes=0b11)
+    bench.topology = TopologyManager("single-numa-node", by_pod, nodes=0b11)
     await bench.restart()
     await bench.plugin(*near, nodes=near)
     pod = user("p", 1, "a", "b")
@@ -222,7 +222,7 @@ async def test_a_write_ends_before_the_next_though_its_pod_is_interrupted(
         begun.append(1)
         may_end.wait(10)
 
-    monkeypatch.setattr("kubelet.devices.pod_devices.write_private", write)
+    monkeypatch.setattr("kubelet.devices.device_manager.write_private", write)
     first = asyncio.create_task(bench.devices.save())
     await bench.until(lambda: begun)
     first.cancel()
@@ -262,7 +262,9 @@ async def test_the_kubelet_finds_plugins_by_their_sockets(bench: Bench) -> None:
     """Those for network cards (SR-IOV, RDMA) do not call a kubelet that has a folder for such sockets."""
     api = FakeApi()
     api.put("/api/v1/nodes/n", {"metadata": {"name": "n"}})
-    drivers = Drivers(bench.root, NodeInfo(api, "n"), SystemClock(), lambda: None, plugins=bench.devices.plugins)
+    drivers = PluginManager(
+        bench.root, CsiNodeInfoManager(api, "n"), SystemClock(), lambda: None, plugins=bench.devices.plugins
+    )
     drivers.folder.mkdir()
     bench.plugins += [DevicePlugin(drivers.folder, name, ("1", "2")) for name in (GPU, "odd")]
     for plugin in bench.plugins:
@@ -280,8 +282,8 @@ async def test_exporters_read_who_has_which_device(bench: Bench, tmp_path: Path)
     await bench.plugin("1", "2", nodes={"1": 1, "2": 1})
     pod = structs.replace(user("p"), spec=user("p").spec)
     await bench.devices.allocate(pod)
-    claims = PodClaims(tmp_path, FakeApi(), DeviceDrivers(FakeApi(), "n", SystemClock(), lambda: None))
-    given = "claim:c", PreparedClaim("c", "default", "u", []), [Prepared([], ["x=1"], "x.dev", "n", "d")]
+    claims = DraManager(tmp_path, FakeApi(), DraDriverRegistry(FakeApi(), "n", SystemClock(), lambda: None))
+    given = "claim:c", PreparedClaim("c", "default", "u", []), [PreparedDevice([], ["x=1"], "x.dev", "n", "d")]
     claims.of = lambda *_: iter([given])  # type: ignore[method-assign]
     server = asyncio.create_task(PodResources(tmp_path, lambda: [pod], bench.devices, claims).run())
     await bench.until(lambda: (tmp_path / "pod-resources/kubelet.sock").exists())

@@ -13,11 +13,11 @@ from typing import Any
 import pytest
 from msgspec import structs
 
-from component_base.http2.host import Http2Host
+from component_base.http2.host import GrpcServer
 from component_base.processes import server_of
 from component_base.rpc import CallContext, RpcService
-from kubeclient.agreements.devices import SLICES
-from kubelet.devices.claims import FILE, PATIENCE, SERVICES, ClaimError, DeviceDrivers, PodClaims
+from kubeclient.contracts.devices import SLICES
+from kubelet.devices.dra_manager import DRIVER_GRACE_SECONDS, FILE, SERVICES, ClaimError, DraDriverRegistry, DraManager
 from kubelet.devices.health import SERVICES as HEALTH
 from kubelet.pod import Pod
 from skiff_pb.csi import registration_pb2 as registration
@@ -74,12 +74,12 @@ class Bench:
     def __init__(self, folder: Path) -> None:
         self.changed = asyncio.Event()
         self.folder, self.api, self.clock = folder, FakeApi(), ManualClock(1000.0)
-        self.drivers = DeviceDrivers(self.api, "n", self.clock, self.changed.set)
+        self.drivers = DraDriverRegistry(self.api, "n", self.clock, self.changed.set)
         self.claims = self.restarted()
         self.driver = FakeDriver()
 
-    def restarted(self) -> PodClaims:
-        return PodClaims(self.folder, self.api, self.drivers)
+    def restarted(self) -> DraManager:
+        return DraManager(self.folder, self.api, self.drivers)
 
     def register(self, *versions: str) -> str:
         info = registration.PluginInfo(name=DRIVER, endpoint=str(self.folder / "x.sock"), supported_versions=versions)
@@ -96,7 +96,7 @@ class Bench:
 @pytest.fixture
 async def bench(tmp_path: Path) -> AsyncIterator[Bench]:
     made = Bench(tmp_path)
-    host = Http2Host([RpcService(one, made.driver) for one in (SERVICES["v1beta1.DRAPlugin"], *HEALTH.values())])
+    host = GrpcServer([RpcService(one, made.driver) for one in (SERVICES["v1beta1.DRAPlugin"], *HEALTH.values())])
     host.add_listener(f"unix://{tmp_path / 'x.sock'}")
     await host.start()
     yield made
@@ -261,13 +261,13 @@ async def test_without_its_driver_a_node_offers_no_devices(bench: Bench) -> None
         return f"{SLICES}/s" in bench.api.objects
 
     assert await listed(), "the driver is back after the kubelet's start"
-    bench.clock.advance(PATIENCE / 2)
+    bench.clock.advance(DRIVER_GRACE_SECONDS / 2)
     bench.drivers.left("reg.sock")
     bench.clock.set(bench.clock.now() + 8 * 3600)  # the host has slept
-    bench.clock.advance(PATIENCE / 2)
+    bench.clock.advance(DRIVER_GRACE_SECONDS / 2)
     assert await listed(), "it may only be starting again"
     for _ in range(14):
-        bench.clock.advance(PATIENCE / 6)
+        bench.clock.advance(DRIVER_GRACE_SECONDS / 6)
         await listed()
     assert not await listed()
     task.cancel()
@@ -276,7 +276,7 @@ async def test_without_its_driver_a_node_offers_no_devices(bench: Bench) -> None
 async def test_devices_stay_healthy_when_the_old_pod_of_their_driver_ends(bench: Bench) -> None:
     """During a rolling update both run, each with sockets of its own."""
     successor, endpoint = FakeDriver(), str(bench.folder / "new.sock")
-    host = Http2Host([RpcService(one, successor) for one in HEALTH.values()])
+    host = GrpcServer([RpcService(one, successor) for one in HEALTH.values()])
     host.add_listener(f"unix://{endpoint}")
     await host.start()
     versions = ["v1beta1.DRAPlugin", *HEALTH]

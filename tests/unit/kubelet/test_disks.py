@@ -17,7 +17,7 @@ from component_base import mount_table
 from kubelet.pod import Pod
 from kubelet.volumes import disks, mounts
 from kubelet.volumes.payload import VolumeError
-from kubelet.volumes.setup import PodVolumes
+from kubelet.volumes.volume_manager import VolumeManager
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.unit.kubelet.pods import make_pod
 from tests.unit.kubelet.test_volumes import mode, pod, protect, volumes
@@ -67,7 +67,7 @@ async def test_a_file_system_fills_its_disk_when_that_has_grown(
         before = shutil.disk_usage(at).total
         enlarge(disk, tmp_path / "disk", 3 * size)
         try:
-            await disks.grow(str(disk), at)
+            await disks.resize_filesystem(str(disk), at)
         except VolumeError as error:
             if kind == "ext4" and "Permission denied" in str(error):
                 pytest.skip("this host has no right to grow mounted ext4 (CAP_SYS_RESOURCE)")
@@ -78,10 +78,10 @@ async def test_a_file_system_fills_its_disk_when_that_has_grown(
 
 
 async def test_a_blank_disk_becomes_the_volume_of_several_pods(tmp_path: Path, disk: Path) -> None:
-    def kubelet() -> PodVolumes:
+    def kubelet() -> VolumeManager:
         return volumes(tmp_path, disk, mounter=mounts, mountOptions=["noatime"])
 
-    async def bring(made: PodVolumes, owner: Pod) -> Path:
+    async def bring(made: VolumeManager, owner: Pod) -> Path:
         await made.set_up(owner, ())
         return Path(made.prepared(owner.uid)["data"])
 
@@ -132,7 +132,7 @@ async def test_two_volumes_of_a_pod_with_the_same_nfs_folder_have_one_mount(
     program.chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     monkeypatch.setattr(mounts, "mount_points", lambda _: known.read_text().splitlines() if known.exists() else [])
-    made = disks.Disks(tmp_path, mounts)
+    made = disks.VolumeMounter(tmp_path, mounts)
     places = await asyncio.gather(*(made.share("uid-1", "films", "nas:/films", ()) for _ in range(2)))
     assert known.read_text().splitlines() == places[:1] == places[1:]
 
@@ -140,7 +140,7 @@ async def test_two_volumes_of_a_pod_with_the_same_nfs_folder_have_one_mount(
 async def test_a_disk_that_cannot_be_read_is_not_taken_for_a_blank_one(tmp_path: Path) -> None:
     unreadable = "/proc/self/mem"  # nothing is at its beginning
     with pytest.raises(OSError, match="Input/output error"):
-        await disks.Disks(tmp_path, mounts).bring("uid-1", "v", unreadable, "none", (), False)
+        await disks.VolumeMounter(tmp_path, mounts).bring("uid-1", "v", unreadable, "none", (), False)
 
 
 SLOW_FORMAT = """#!/bin/sh
@@ -159,7 +159,9 @@ async def test_a_disk_is_formatted_to_the_end_although_its_pod_is_deleted(
     program.chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     disk.write_bytes(bytes(1 << 20))
-    bringing = asyncio.create_task(disks.Disks(tmp_path, mounts).bring("uid-1", "v", str(disk), "slow", (), False))
+    bringing = asyncio.create_task(
+        disks.VolumeMounter(tmp_path, mounts).bring("uid-1", "v", str(disk), "slow", (), False)
+    )
     await until((tmp_path / "mkfs.slow.begun").exists)
     bringing.cancel()
     await settled()

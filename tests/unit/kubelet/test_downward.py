@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
+from kubelet.containers.config_inputs import NodeProperties
 from kubelet.containers.env import resource_value
-from kubelet.containers.facts import NodeFacts
 from kubelet.pod import ResourceFieldRef
 from tests.unit.kubelet.pods import make_pod
 
@@ -26,7 +26,7 @@ def test_without_a_limit_it_is_the_pods_and_then_the_nodes(
 ) -> None:
     extra: dict[str, Any] = {"a": {"resources": {"limits": own}}}
     pod = make_pod("a", extra=extra, resources={"limits": shared})
-    node = NodeFacts("n", memory_bytes=1000, allocatable={"memory": 900})
+    node = NodeProperties("n", memory_bytes=1000, allocatable={"memory": 900})
     found = resource_value(pod, pod.spec.containers[0], ResourceFieldRef(resource="limits.memory"), node)
     assert found == str(value)
 
@@ -34,4 +34,4 @@ def test_without_a_limit_it_is_the_pods_and_then_the_nodes(
 def test_huge_pages_without_a_limit_are_none() -> None:
     pod = make_pod("a")
     ref = ResourceFieldRef(resource="limits.hugepages-2Mi")
-    assert resource_value(pod, pod.spec.containers[0], ref, NodeFacts("n")) == "0"
+    assert resource_value(pod, pod.spec.containers[0], ref, NodeProperties("n")) == "0"

@@ -8,7 +8,7 @@ import pytest
 
 from kubelet.devices.plugins import Plugin
 from kubelet.sync.admit import PodFailure
-from kubelet.sync.stop import Stopper
+from kubelet.sync.stop import PodStopper
 from skiff_pb.deviceplugin import v1beta1_pb2 as device_api
 from tests.unit.kubelet.bench import Bench
 from tests.unit.kubelet.turns import settled
@@ -125,7 +125,7 @@ async def test_a_pre_stop_hook_that_takes_too_long_is_told(bench: Bench, monkeyp
     async def hang(*_: object) -> None:
         raise TimeoutError
 
-    monkeypatch.setattr(Stopper, "run_hook", hang)
+    monkeypatch.setattr(PodStopper, "run_hook", hang)
     hook = {"preStop": {"exec": {"command": ["wait"]}}}
     path = bench.pod(containers=[{"name": "a", "image": "a:1", "lifecycle": hook}])
     await bench.until(lambda: bench.phase(path) == "Running")

@@ -8,10 +8,10 @@ import pytest
 
 from component_base.clock import SystemClock
 from component_base.rpc import Code
-from kubelet.volumes.claims import ClaimedVolume
-from kubelet.volumes.csi.driver import of_volume
-from kubelet.volumes.expansion import ON_NO_NODE, Expander
+from kubelet.volumes.csi.driver import source_from_pv
+from kubelet.volumes.expansion import NODE_EXPANSION_NOT_REQUIRED, VolumeExpander
 from kubelet.volumes.payload import VolumeError
+from kubelet.volumes.persistent_volumes import ClaimedVolume
 from skiff_pb.csi import csi_pb2 as csi
 from tests.unit.kubelet.csi_bench import Make, pod, volume
 from tests.unit.kubelet.fake_api import RecordedEvents
@@ -25,13 +25,13 @@ async def test_a_volume_grows_on_the_node_when_its_storage_has(make: Make, mode:
     bench = make(EXPANDS)
     await bench.register()
     spec = {**volume(), "volumeMode": mode, "claimRef": {"namespace": "x", "name": "c"}, "capacity": {"storage": "2Gi"}}
-    path, _ = await bench.volumes.bring(pod(), of_volume("pv", spec, read_only=False))
+    path, _ = await bench.volumes.bring(pod(), source_from_pv("pv", spec, read_only=False))
     ((name, record),) = bench.volumes.writable()
     bench.api.put("/api/v1/persistentvolumes/pv", {"metadata": {"name": "pv"}, "spec": spec})
     claim = "/api/v1/namespaces/x/persistentvolumeclaims/c"
     bench.api.put(claim, {"metadata": {"name": "c"}, "status": {"capacity": {"storage": "2Gi"}}})
     events = RecordedEvents()
-    expander = Expander(bench.api, bench.volumes, events, SystemClock())
+    expander = VolumeExpander(bench.api, bench.volumes, events, SystemClock())
     await expander.look(name, record)
     assert bench.driver.names == ["Publish"], "nobody has enlarged the storage"
     pending = {"capacity": {"storage": "1Gi"}, "allocatedResourceStatuses": {"storage": "NodeResizePending"}}
@@ -53,13 +53,13 @@ async def test_a_size_that_a_node_cannot_give_is_marked(make: Make) -> None:
     bench, claim = make(EXPANDS), "/api/v1/namespaces/x/persistentvolumeclaims/c"
     await bench.register()
     spec = {**volume(), "claimRef": {"namespace": "x", "name": "c"}, "capacity": {"storage": "2Gi"}}
-    await bench.volumes.bring(pod(), of_volume("pv", spec, read_only=False))
+    await bench.volumes.bring(pod(), source_from_pv("pv", spec, read_only=False))
     ((name, record),) = bench.volumes.writable()
     bench.api.put("/api/v1/persistentvolumes/pv", {"metadata": {"name": "pv"}, "spec": spec})
     asked = {"resources": {"requests": {"storage": "2Gi"}}}
     pending = {"capacity": {"storage": "1Gi"}, "allocatedResourceStatuses": {"storage": "NodeResizePending"}}
     bench.api.put(claim, {"metadata": {"name": "c"}, "spec": asked, "status": pending})
-    expander = Expander(bench.api, bench.volumes, RecordedEvents(), SystemClock())
+    expander = VolumeExpander(bench.api, bench.volumes, RecordedEvents(), SystemClock())
 
     async def state(code: Code) -> tuple[str, list[str]]:
         bench.driver.fail["Expand"] = code
@@ -78,23 +78,23 @@ async def test_a_volume_grows_for_a_resizer_that_does_not_say_so(make: Make) -> 
     bench, claim = make(EXPANDS), "/api/v1/namespaces/x/persistentvolumeclaims/c"
     await bench.register()
     spec = {**volume(), "claimRef": {"namespace": "x", "name": "c"}, "capacity": {"storage": "2Gi"}}
-    await bench.volumes.bring(pod(), of_volume("pv", spec, read_only=False))
+    await bench.volumes.bring(pod(), source_from_pv("pv", spec, read_only=False))
     ((name, record),) = bench.volumes.writable()
     bench.api.put("/api/v1/persistentvolumes/pv", {"metadata": {"name": "pv"}, "spec": spec})
     bench.api.put(claim, {"metadata": {"name": "c"}, "status": {"capacity": {"storage": "1Gi"}}})
-    await Expander(bench.api, bench.volumes, RecordedEvents(), SystemClock()).look(name, record)
+    await VolumeExpander(bench.api, bench.volumes, RecordedEvents(), SystemClock()).look(name, record)
     assert bench.driver.calls[-1].capacity_range.required_bytes == 2 << 30
     assert bench.api.objects[claim]["status"]["capacity"] == {"storage": "2Gi"}
 
 
-@pytest.mark.parametrize(("notes", "calls"), [({}, 1), ({ON_NO_NODE: "yes"}, 0)])
+@pytest.mark.parametrize(("notes", "calls"), [({}, 1), ({NODE_EXPANSION_NOT_REQUIRED: "yes"}, 0)])
 async def test_a_shared_volume_grows_on_each_node(make: Make, notes: dict[str, str], calls: int) -> None:
     bench, claim = make(EXPANDS), "/api/v1/namespaces/x/persistentvolumeclaims/c"
     await bench.register()
     spec = {**volume(), "claimRef": {"namespace": "x", "name": "c"}, "accessModes": ["ReadWriteMany"]}
-    await bench.volumes.bring(pod(), of_volume("pv", spec, read_only=False))
+    await bench.volumes.bring(pod(), source_from_pv("pv", spec, read_only=False))
     ((name, record),) = bench.volumes.writable()
-    expander = Expander(bench.api, bench.volumes, RecordedEvents(), SystemClock())
+    expander = VolumeExpander(bench.api, bench.volumes, RecordedEvents(), SystemClock())
     for size in ("1Gi", "2Gi", "2Gi"):  # another node was faster
         bench.api.put(
             "/api/v1/persistentvolumes/pv",
@@ -110,7 +110,7 @@ async def test_a_shared_volume_grows_on_each_node(make: Make, notes: dict[str, s
 async def test_a_volume_that_pods_only_read_does_not_grow(make: Make) -> None:
     bench = make(EXPANDS)
     await bench.register()
-    await bench.volumes.bring(pod(), of_volume("pv", volume(), read_only=True))
+    await bench.volumes.bring(pod(), source_from_pv("pv", volume(), read_only=True))
     assert bench.volumes.writable() == []
 
 
@@ -121,7 +121,7 @@ async def test_a_claim_of_a_grown_folder_is_told_so(make: Make) -> None:
     bench.api.put("/api/v1/persistentvolumes/pv", {"metadata": {"name": "pv"}, "spec": spec})
     bench.api.put(claim, {"metadata": {"name": "c"}, "status": pending})
     folder = ClaimedVolume("/data", True, "kubernetes.io/local-volume", local="pv")
-    await Expander(bench.api, bench.volumes, RecordedEvents(), SystemClock()).look("pv", folder)
+    await VolumeExpander(bench.api, bench.volumes, RecordedEvents(), SystemClock()).look("pv", folder)
     assert bench.api.objects[claim]["status"]["capacity"] == {"storage": "2Gi"}
 
 
@@ -134,7 +134,7 @@ async def test_what_has_grown_elsewhere_grows_when_a_pod_gets_it(make: Make) -> 
     bench.api.put(claim, {"metadata": {"name": "c"}, "status": pending})
     held, news = dict[str, ClaimedVolume](), asyncio.Event()
     running = asyncio.create_task(
-        Expander(bench.api, bench.volumes, RecordedEvents(), bench.clock, lambda: held, news).run()
+        VolumeExpander(bench.api, bench.volumes, RecordedEvents(), bench.clock, lambda: held, news).run()
     )
     held["pv"] = ClaimedVolume("/data", True, "kubernetes.io/local-volume", local="pv")
     news.set()
@@ -153,7 +153,7 @@ async def test_a_volume_that_was_released_while_in_use_does_not_grow(make: Make)
     bench = make()
     bench.api.put("/api/v1/persistentvolumes/pv", {"metadata": {"name": "pv"}, "spec": {"capacity": {}}})
     folder = ClaimedVolume("/data", True, "kubernetes.io/local-volume", local="pv")
-    await Expander(bench.api, bench.volumes, RecordedEvents(), SystemClock()).look("pv", folder)
+    await VolumeExpander(bench.api, bench.volumes, RecordedEvents(), SystemClock()).look("pv", folder)
     assert "PATCH" not in {method for method, _ in bench.api.calls}
 
 
@@ -163,5 +163,5 @@ async def test_a_volume_does_not_grow_before_it_is_mounted(make: Make) -> None:
     await bench.register()
     bench.driver.fail["Publish"] = Code.UNAVAILABLE
     with pytest.raises(VolumeError):
-        await bench.volumes.bring(pod(), of_volume("pv", volume(), read_only=False))
+        await bench.volumes.bring(pod(), source_from_pv("pv", volume(), read_only=False))
     assert bench.volumes.writable() == []

@@ -11,8 +11,8 @@ import msgspec
 import pytest
 
 from component_base.listeners import listener
-from kubeclient.agreements.host_ports import FREE, PREFIX, QUESTION
-from kubelet.node.host_ports import RESTART_SECONDS, HostPorts
+from kubeclient.contracts.host_ports import CHECK_REQUEST, FREE, PREFIX
+from kubelet.node.host_ports import RESTART_SECONDS, HostPortChecker
 from kubelet.pod import Pod
 from tests.quick_clock import QuickClock
 from tests.unit.kubelet.fake_api import FakeApi
@@ -27,10 +27,10 @@ class Bench:
         self.api.put(NODE, {"metadata": {"name": "n"}})
         self.pods: list[Pod] = []
         self.clock = QuickClock()
-        self.ports = HostPorts("n", self.api, self.clock, lambda: ("127.0.0.1",), lambda: self.pods)
+        self.ports = HostPortChecker("n", self.api, self.clock, lambda: ("127.0.0.1",), lambda: self.pods)
 
     async def ask(self, port: str) -> str:
-        await self.api.patch(NODE, {"metadata": {"annotations": {PREFIX + port: QUESTION}}})
+        await self.api.patch(NODE, {"metadata": {"annotations": {PREFIX + port: CHECK_REQUEST}}})
         return await self.answer(port)
 
     def note(self, port: str) -> str:
@@ -41,7 +41,7 @@ class Bench:
 
         def is_there() -> bool:
             self.ports.told(self.api.objects[NODE])
-            return self.note(port) != QUESTION and self.note(port).endswith(end)
+            return self.note(port) != CHECK_REQUEST and self.note(port).endswith(end)
 
         await until(is_there)
         return self.note(port)
@@ -69,9 +69,9 @@ async def test_a_port_is_free_some_time_after_its_listener_has_ended(bench: Benc
 async def test_that_holds_before_the_watch_shows_the_first_answer(bench: Bench) -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]
-        await bench.api.patch(NODE, {"metadata": {"annotations": {PREFIX + f"tcp-{port}": QUESTION}}})
+        await bench.api.patch(NODE, {"metadata": {"annotations": {PREFIX + f"tcp-{port}": CHECK_REQUEST}}})
         bench.ports.told(bench.api.objects[NODE])
-        await until(lambda: bench.note(f"tcp-{port}") != QUESTION)
+        await until(lambda: bench.note(f"tcp-{port}") != CHECK_REQUEST)
     ended = bench.clock.monotonic()
     await until(lambda: bench.note(f"tcp-{port}") == FREE)
     assert bench.clock.monotonic() - ended >= RESTART_SECONDS

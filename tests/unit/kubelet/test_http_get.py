@@ -15,9 +15,9 @@ import pytest
 
 from component_base.pki import CertificateAuthority, Usage
 from kubelet.pod import ExecAction, HTTPGetAction, LifecycleHandler, Probe
-from kubelet.prober.check import Outcome, ProbeTarget, check_http
-from kubelet.prober.workers import Prober
-from kubelet.sync.stop import HookError, Stopper
+from kubelet.prober.probes import ProbeOutcome, ProbeTarget, check_http
+from kubelet.prober.workers import ProbeManager
+from kubelet.sync.stop import HookError, PodStopper
 from tests.manual_clock import ManualClock
 from tests.unit.kubelet.fake_api import RecordedEvents
 from tests.unit.kubelet.fake_runtime import FakeRuntime
@@ -91,10 +91,10 @@ async def test_people_are_told_of_a_warning() -> None:
     events, clock = RecordedEvents(), ManualClock(100.0)
     pod = make_pod("a", extra={"a": {"readinessProbe": {"httpGet": {"port": 80}}}})
 
-    async def check(probe: Probe, target: ProbeTarget) -> Outcome:
-        return Outcome(True, "elsewhere", warning=True)
+    async def check(probe: Probe, target: ProbeTarget) -> ProbeOutcome:
+        return ProbeOutcome(True, "elsewhere", warning=True)
 
-    prober = Prober(check, events, clock, lambda uid: None)
+    prober = ProbeManager(check, events, clock, lambda uid: None)
     prober.sync(pod, seen(pod, running(pod, "a")))
     for _ in range(5):
         await asyncio.sleep(0)
@@ -142,13 +142,13 @@ async def test_answers_of_all_sorts(said: bytes, expected: tuple[bool, str]) -> 
 async def hook(server: Server, events: RecordedEvents, **fields: Any) -> None:
     pod, clock = make_pod("a"), ManualClock(0.0)
     handler = LifecycleHandler(httpGet=server.probe(**fields))
-    stopper = Stopper(FakeRuntime(clock), events, clock)
+    stopper = PodStopper(FakeRuntime(clock), events, clock)
     await stopper.run_hook(pod, pod.spec.containers[0], handler, "a-0", "127.0.0.1")
 
 
 async def test_a_hook_tells_how_its_command_failed() -> None:
     pod, clock = make_pod("a"), ManualClock(0.0)
-    stopper = Stopper(FakeRuntime(clock, exec_code=3), RecordedEvents(), clock)
+    stopper = PodStopper(FakeRuntime(clock, exec_code=3), RecordedEvents(), clock)
     handler = LifecycleHandler(exec=ExecAction(command=["say", "no"]))
     with pytest.raises(HookError) as raised:
         await stopper.run_hook(pod, pod.spec.containers[0], handler, "a-0", "127.0.0.1")

@@ -11,24 +11,24 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from component_base.rpc import Code
-from kubelet.cri.client import RuntimeFailure
-from kubelet.images.access import ImageAccess
+from kubelet.config_object_cache import FetchedSecret
+from kubelet.cri.client import CriError
 from kubelet.images.credentials import DOCKER_CONFIG, matching_credentials
 from kubelet.images.pull import ImagePuller, LaunchError
-from kubelet.images.records import (
+from kubelet.images.pull_manager import ImagePullManager
+from kubelet.images.pull_records import (
     ALWAYS,
-    MOST_SECRETS,
+    MAX_SECRETS,
     NEVER,
     NEVER_ALLOWLISTED,
     NEVER_PRELOADED,
-    Access,
+    ImagePullCredentials,
     PullRecords,
-    SecretUse,
-    Verification,
+    PullSecretRef,
+    VerificationPolicy,
     matching_secret,
     repository,
 )
-from kubelet.objects import FetchedSecret
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.manual_clock import ManualClock
 from tests.unit.kubelet.fake_api import RecordedEvents
@@ -54,7 +54,7 @@ class Registry(FakeRuntime):
 
     async def pull(self, image: str, auth: cri.AuthConfig | None, sandbox: cri.PodSandboxConfig | None) -> str:
         if image == PRIVATE and (auth is None or auth.password != self.password):
-            raise RuntimeFailure(Code.UNKNOWN, "pull access denied")
+            raise CriError(Code.UNKNOWN, "pull access denied")
         return await super().pull(image, auth, sandbox)
 
 
@@ -68,7 +68,7 @@ class Node:
         self.restart(policy)
 
     def restart(self, policy: str = NEVER_PRELOADED) -> None:
-        self.access = ImageAccess(PullRecords(self.folder), Verification(policy), self.clock)
+        self.access = ImagePullManager(PullRecords(self.folder), VerificationPolicy(policy), self.clock)
         own = Mock(matching=AsyncMock(return_value=[]))
         self.puller = ImagePuller(self.runtime, self.access, self.events, self.clock, own, parallel=1)
 
@@ -202,26 +202,26 @@ def test_the_hash_is_upstreams() -> None:
     entry = {"username": "ada", "password": "smash", "email": "ada@example.com"}
     data = {".dockerconfigjson": json.dumps({"auths": {"bar.example.com": entry}}).encode()}
     (found,) = matching_credentials("bar.example.com/x", [FetchedSecret(DOCKER_CONFIG, data)])
-    assert isinstance(found.source, SecretUse)
+    assert isinstance(found.source, PullSecretRef)
     assert found.source.credentialHash == "353258b53f5e9a57b059eab3f05312fc35bbeb874f08ce101e7bf0bf46977423"
 
 
 def test_the_number_of_secrets_learned_is_bounded() -> None:
-    known = tuple(SecretUse(uid=str(number), credentialHash=str(number)) for number in range(MOST_SECRETS))
-    changed = SecretUse(uid="1", credentialHash="new")
-    assert matching_secret(Access(kubernetesSecrets=known), [changed]) is None
-    assert matching_secret(Access(kubernetesSecrets=known[1:]), [changed]) == changed
+    known = tuple(PullSecretRef(uid=str(number), credentialHash=str(number)) for number in range(MAX_SECRETS))
+    changed = PullSecretRef(uid="1", credentialHash="new")
+    assert matching_secret(ImagePullCredentials(kubernetesSecrets=known), [changed]) is None
+    assert matching_secret(ImagePullCredentials(kubernetesSecrets=known[1:]), [changed]) == changed
 
 
 def test_the_allowlist() -> None:
-    chosen = Verification(NEVER_ALLOWLISTED, ("localhost:5000/base", "registry.example.com/open/*"))
+    chosen = VerificationPolicy(NEVER_ALLOWLISTED, ("localhost:5000/base", "registry.example.com/open/*"))
     images = ("localhost:5000/base:2", "localhost:5000/base2", "registry.example.com/open/a/b@sha256:" + "0" * 64, "x")
     assert [chosen.is_needed(image, pulled_by_us=False) for image in images] == [False, True, False, True]
     for pattern in ("a:1", "a*", "*", "/*", " a", "a/*/b"):
         with pytest.raises(ValueError, match="--preloaded-images-verification-allowlist"):
-            Verification(NEVER_ALLOWLISTED, (pattern,))
+            VerificationPolicy(NEVER_ALLOWLISTED, (pattern,))
     with pytest.raises(ValueError, match="needs --image-pull-credentials-verification-policy"):
-        Verification(NEVER_PRELOADED, ("a",))
+        VerificationPolicy(NEVER_PRELOADED, ("a",))
 
 
 def test_names_without_tag_and_digest() -> None:

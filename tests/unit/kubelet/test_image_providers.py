@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from apimachinery import Obj
-from kubelet.images.credentials import covers
-from kubelet.images.providers import NodeCredentials, from_flags
-from kubelet.images.records import AccountUse
+from kubelet.images.credential_providers import NodeCredentials, from_flags
+from kubelet.images.credentials import matches_image
+from kubelet.images.pull_records import ServiceAccountRef
 from kubelet.pod import Pod
 from tests.manual_clock import ManualClock
 from tests.unit.kubelet.fake_api import FakeApi
@@ -102,7 +102,7 @@ async def test_a_provider_gets_a_token_of_accounts_that_ask_for_it(node: Node) -
     assert (await node.passwords(), await node.passwords(pod=pod)) == ([], [])
     node.api.put(account, {"metadata": {"name": "builder", "annotations": {role: "reader", "other": "x"}}})
     assert await node.passwords(pod=pod) == ["first"]
-    assert node.found[0].source == AccountUse(uid="uid-builder", namespace="default", name="builder")
+    assert node.found[0].source == ServiceAccountRef(uid="uid-builder", namespace="default", name="builder")
     (asked,) = node.asked()
     assert (asked["serviceAccountToken"], asked["serviceAccountAnnotations"]) == ("a-token", {role: "reader"})
     node.answer("Registry", "a-token")
@@ -142,7 +142,7 @@ def test_servers_cover_images_as_upstreams_do() -> None:
         "example.com:5000",
         "registry.example.com:5000/other",
     )
-    assert [covers(server, image) for server in yes] == [True] * len(yes)
-    assert [covers(server, image) for server in no] == [False] * len(no)
-    assert covers("registry.example.com:5000/te", image)  # a path is a beginning, also within a word
-    assert covers("https://index.docker.io/v1/", "busybox")
+    assert [matches_image(server, image) for server in yes] == [True] * len(yes)
+    assert [matches_image(server, image) for server in no] == [False] * len(no)
+    assert matches_image("registry.example.com:5000/te", image)  # a path is a beginning, also within a word
+    assert matches_image("https://index.docker.io/v1/", "busybox")

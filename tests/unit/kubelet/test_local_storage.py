@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from kubelet.node.guard import STORAGE_PERIOD, NodeGuard
-from kubelet.node.pressure import DiskUse, complaint, has_limits
+from kubelet.node.eviction_manager import STORAGE_PERIOD, EvictionManager
+from kubelet.node.eviction_policy import PodDiskUsage, exceeded_storage_limit, has_limits
 from kubelet.pod import Pod
 from tests.unit.kubelet.bench import Bench
 from tests.unit.kubelet.pods import make_pod
@@ -48,20 +48,24 @@ def limited(**limits: str) -> Pod:
 def test_who_took_too_much(
     limits: dict[str, str], volumes: dict[str, int], containers: dict[str, int], expected: str
 ) -> None:
-    assert complaint(limited(**limits), DiskUse(volumes, containers))[1] == expected
+    assert exceeded_storage_limit(limited(**limits), PodDiskUsage(volumes, containers))[1] == expected
 
 
 def test_a_sidecar_has_a_limit_of_its_own() -> None:
     sizes = {name: {"resources": {"limits": {"ephemeral-storage": "2Mi"}}} for name in ("a", "s")}
     pod = make_pod("a", init=("s",), sidecars=("s",), extra=sizes)
-    assert complaint(pod, DiskUse({}, {"s": 3 * MIB}))[1].startswith("Container s exceeded its local ephemeral storage")
+    assert exceeded_storage_limit(pod, PodDiskUsage({}, {"s": 3 * MIB}))[1].startswith(
+        "Container s exceeded its local ephemeral storage"
+    )
 
 
 def test_layers_on_a_disk_of_their_own_count_for_the_pod_alone() -> None:
-    pod, use = limited(a="2Mi", b="2Mi"), DiskUse(layers={"a": 3 * MIB})
-    assert complaint(pod, use)[0] == "ephemeralcontainerfs.limit"
-    assert complaint(pod, use, layers_apart=True) == ("", "")
-    assert complaint(pod, DiskUse(layers={"a": 5 * MIB}), layers_apart=True)[0] == "ephemeralpodfs.limit"
+    pod, use = limited(a="2Mi", b="2Mi"), PodDiskUsage(layers={"a": 3 * MIB})
+    assert exceeded_storage_limit(pod, use)[0] == "ephemeralcontainerfs.limit"
+    assert exceeded_storage_limit(pod, use, layers_apart=True) == ("", "")
+    assert (
+        exceeded_storage_limit(pod, PodDiskUsage(layers={"a": 5 * MIB}), layers_apart=True)[0] == "ephemeralpodfs.limit"
+    )
 
 
 def test_a_volume_with_the_limit_0_has_none() -> None:
@@ -84,7 +88,7 @@ async def test_a_pod_that_overfills_its_volume_ends(bench: Bench) -> None:
 
     async def tidy() -> None: ...
 
-    guard = NodeGuard(bench.agent, SimpleNamespace(sample=sample), tidy)  # type: ignore[arg-type]
+    guard = EvictionManager(bench.agent, SimpleNamespace(sample=sample), tidy)  # type: ignore[arg-type]
     watching = asyncio.create_task(guard.watch_storage())
     folder = bench.agent.volumes.pod_dir("uid-web") / "volumes" / "kubernetes.io~empty-dir" / "v"
     (folder / "file").write_bytes(b"x" * MIB * 2)

@@ -8,13 +8,13 @@ from pathlib import Path
 import pytest
 
 from component_base import mounting
-from component_base.shared_trees import disk_usage, remove_tree
-from kubelet.containers.facts import ConfigError
-from kubelet.node import pressure
+from component_base.safe_paths import disk_usage, remove_tree
+from kubelet.containers.config_inputs import ConfigError
+from kubelet.node import eviction_policy
 from kubelet.pod import Pod
 from kubelet.volumes import mounts
 from kubelet.volumes.payload import VolumeError
-from kubelet.volumes.setup import PodVolumes
+from kubelet.volumes.volume_manager import VolumeManager
 from tests.fake_nas import fake_nas
 from tests.unit.kubelet.pods import make_pod
 from tests.unit.kubelet.test_volumes import pod, volumes
@@ -40,7 +40,7 @@ def data(tmp_path: Path) -> Iterator[Path]:
     mounting.unmount(str(tmp_path))
 
 
-async def start(manager: PodVolumes, owner: Pod) -> Path:
+async def start(manager: VolumeManager, owner: Pod) -> Path:
     """Returns the host path that the runtime would mount."""
     await manager.set_up(owner, ())
     await manager.verify(owner, owner.spec.containers[0])
@@ -122,7 +122,7 @@ async def test_an_unresponsive_mount_in_an_empty_dir_is_not_touched(where: str, 
         pause(True)
         async with asyncio.timeout(SECONDS):
             await manager.set_up(owner, ())
-            await asyncio.to_thread(pressure.measure, owner, manager.pod_dir(owner.uid), tmp_path / "logs", ())
+            await asyncio.to_thread(eviction_policy.measure, owner, manager.pod_dir(owner.uid), tmp_path / "logs", ())
             await asyncio.to_thread(disk_usage, manager.pod_dir(owner.uid))
             await manager.tear_down(owner.uid)
     assert (data / "file").read_text() == "kept"

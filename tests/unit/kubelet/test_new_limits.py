@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from kubelet.containers.cgroups import CgroupTree
+from kubelet.containers.cgroups import CgroupManager
 from kubelet.sync.resize import Resizer
 from tests.unit.kubelet.bench import Bench
 
@@ -44,7 +44,7 @@ async def test_new_limits_restart_the_container_if_its_policy_says_so(
     path = bench.pod("a", containers=[container])
     await bench.until(lambda: bench.phase(path) == "Running")
     calls, written = bench.runtime.calls, []
-    monkeypatch.setattr(CgroupTree, "ensure", lambda _, __, limits: written.append((limits.memory, calls[-1])))
+    monkeypatch.setattr(CgroupManager, "ensure", lambda _, __, limits: written.append((limits.memory, calls[-1])))
     body = bench.api.objects[path]
     shrunk = {**container, "resources": {"limits": {"memory": "1Mi"}}}
     bench.api.put(path, {**body, "spec": {**body["spec"], "containers": [shrunk]}})

@@ -13,35 +13,35 @@ import pytest
 from apimachinery.errors import StatusError
 from component_base.tasks import spawn
 from kubelet.agent import Agent
-from kubelet.machine import Disk, Machine, read_machine
-from kubelet.node import document, network
-from kubelet.node.document import NodeReport, node_status, status_patch, told, transitions
-from kubelet.node.keeper import NodeKeeper
+from kubelet.eviction_thresholds import EvictionSettings
+from kubelet.machine import FilesystemStats, MachineInfo, read_machine
+from kubelet.node import network, node_object
 from kubelet.node.lease import COLLECTION, NodeLease
+from kubelet.node.node_object import NodeStatusInputs, comparable_status, node_status, status_patch, transitions
+from kubelet.node.node_status import NodeStatusManager
 from kubelet.settings import KubeletSettings
-from kubelet.thresholds import Evictions
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.manual_clock import ManualClock
 from tests.unit.kubelet.fake_api import FakeApi, RecordedEvents
 from tests.unit.kubelet.fake_runtime import FakeRuntime
 from tests.unit.kubelet.turns import settled, without_threads
 
-MACHINE = Machine(4, 8 << 30, "6.1", "Debian", "id", "uuid", "boot", "amd64", huge_pages=(("2Mi", 0),))
-DISK = Disk(100 << 30, 50 << 30, 1000, 900)
+MACHINE = MachineInfo(4, 8 << 30, "6.1", "Debian", "id", "uuid", "boot", "amd64", huge_pages=(("2Mi", 0),))
+DISK = FilesystemStats(100 << 30, 50 << 30, 1000, 900)
 
 
-def report(complaints: Sequence[str] = (), pressures: Sequence[str] = (), **settings: Any) -> NodeReport:
+def report(complaints: Sequence[str] = (), pressures: Sequence[str] = (), **settings: Any) -> NodeStatusInputs:
     chosen = KubeletSettings(
         "node-1",
-        evictions=Evictions({"memory.available": "100Mi", "nodefs.available": "10%"}),
+        evictions=EvictionSettings({"memory.available": "100Mi", "nodefs.available": "10%"}),
         node_labels={"zone": "a"},
         **settings,
     )
-    return NodeReport(chosen, MACHINE, DISK, ["192.0.2.1"], "containerd://1.6", complaints, pressures)
+    return NodeStatusInputs(chosen, MACHINE, DISK, ["192.0.2.1"], "containerd://1.6", complaints, pressures)
 
 
 def test_a_new_node_says_what_the_machine_offers() -> None:
-    node = document.new_node(report(taints=({"key": "k", "effect": "NoSchedule"},)), 0.0)
+    node = node_object.new_node(report(taints=({"key": "k", "effect": "NoSchedule"},)), 0.0)
     assert node["metadata"]["labels"]["kubernetes.io/arch"] == "amd64"
     assert node["metadata"]["labels"]["zone"] == "a"
     assert node["spec"]["taints"] == [{"key": "k", "effect": "NoSchedule"}]
@@ -78,12 +78,12 @@ def test_a_node_takes_so_many_pods_for_each_cpu(by_core: int, pods: str) -> None
 
 def test_huge_pages_are_no_memory_for_other_pods() -> None:
     machine = replace(MACHINE, huge_pages=(("2Mi", 1 << 30), ("1Gi", 1 << 30)))
-    status = document.node_status(replace(report(), machine=machine), {}, 0.0)
+    status = node_object.node_status(replace(report(), machine=machine), {}, 0.0)
     assert status["allocatable"]["memory"] == f"{8286208 - (2 << 20)}Ki"
 
 
 def test_a_node_shows_the_devices_of_plugins() -> None:
-    status = document.node_status(replace(report(), devices=({"x.dev/a": 2}, {"x.dev/a": 1})), {}, 0.0)
+    status = node_object.node_status(replace(report(), devices=({"x.dev/a": 2}, {"x.dev/a": 1})), {}, 0.0)
     assert (status["capacity"]["x.dev/a"], status["allocatable"]["x.dev/a"]) == ("2", "1")
 
 
@@ -94,11 +94,11 @@ def test_conditions_keep_their_transition_until_they_change() -> None:
     assert (ready["status"], ready["reason"]) == ("True", "KubeletReady")
     assert ready["lastTransitionTime"] == "1970-01-01T00:01:40Z"
     assert ready["lastHeartbeatTime"] == "1970-01-01T00:03:20Z"
-    assert told(first) == told(second)
+    assert comparable_status(first) == comparable_status(second)
     assert transitions(second, first) == []
     third = node_status(report(("network not ready",), ("MemoryPressure",)), second, 300.0)
     assert transitions(third, second) == ["NodeHasInsufficientMemory", "NodeNotReady"]
-    assert told(second) != told(third)
+    assert comparable_status(second) != comparable_status(third)
 
 
 def test_addresses_are_replaced_as_a_whole() -> None:
@@ -108,7 +108,7 @@ def test_addresses_are_replaced_as_a_whole() -> None:
 
 
 def test_images_are_listed_by_size() -> None:
-    listed = document.image_list([(["small"], 1), (["big"], 9), ([], 100)])
+    listed = node_object.image_list([(["small"], 1), (["big"], 9), ([], 100)])
     assert listed == [{"names": ["big"], "sizeBytes": 9}, {"names": ["small"], "sizeBytes": 1}]
 
 
@@ -144,19 +144,19 @@ def test_the_network_configuration_gives_addresses_of_the_pod_cidr(tmp_path: Pat
 
 
 def test_switches_are_set_where_they_differ(tmp_path: Path) -> None:
-    for name in network.SWITCHES:
+    for name in network.SYSCTLS:
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text("0\n")
-    network.set_switches(["10.0.0.0/24"], tmp_path)
-    assert all((tmp_path / name).read_text() == "1" for name in network.SWITCHES)
+    network.set_sysctls(["10.0.0.0/24"], tmp_path)
+    assert all((tmp_path / name).read_text() == "1" for name in network.SYSCTLS)
 
 
 def test_a_host_that_forbids_a_switch_is_told_of_once(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     """The switches are looked after each half minute."""
     network.warn_once.cache_clear()
     for _ in range(3):
-        network.set_switches(["10.0.0.0/24"], tmp_path)
-    assert len(caplog.records) == len(network.SWITCHES)
+        network.set_sysctls(["10.0.0.0/24"], tmp_path)
+    assert len(caplog.records) == len(network.SYSCTLS)
 
 
 def test_routers_are_heard_though_a_pod_ends_meanwhile(tmp_path: Path) -> None:
@@ -165,7 +165,7 @@ def test_routers_are_heard_though_a_pod_ends_meanwhile(tmp_path: Path) -> None:
         (tmp_path / "net/ipv6/conf" / interface).mkdir(parents=True)
         (tmp_path / "net/ipv6/conf" / interface / "accept_ra").write_text(accepts)
     (tmp_path / "net/ipv6/conf/veth1/accept_ra").mkdir(parents=True)  # which cannot be read, either
-    network.set_switches(["fd00::/64"], tmp_path)
+    network.set_sysctls(["fd00::/64"], tmp_path)
     assert [(tmp_path / f"net/ipv6/conf/eth{at}/accept_ra").read_text() for at in (0, 1)] == ["2", "0"]
 
 
@@ -183,7 +183,7 @@ class Bench:
         self.state = agent.state
         self.ready = 0
         agent.fleet.wake_all = self._network_ready  # type: ignore[method-assign]
-        self.keeper = NodeKeeper(agent, self.api, lambda: 10250, lambda node: None)
+        self.keeper = NodeStatusManager(agent, self.api, lambda: 10250, lambda node: None)
 
     def _network_ready(self, refresh: bool = False) -> None:
         self.ready += 1
@@ -307,7 +307,7 @@ async def test_pods_are_let_through_again_after_others_have_loaded_a_firewall(
 ) -> None:
     monkeypatch.setattr(network, "prepare", prepare := AsyncMock())
     keeper = (bench := Bench(tmp_path)).keeper
-    tasks = [spawn(work, "keeper") for work in (keeper.run(), keeper.follow_node(), keeper.keep_network())]
+    tasks = [spawn(work, "keeper") for work in (keeper.run(), keeper.follow_node(), keeper.reconcile_network())]
     await bench.settle()
     await bench.api.patch("/api/v1/nodes/node-1", {"spec": {"podCIDR": "10.244.0.0/24"}})
     await bench.settle(1.0)
@@ -458,7 +458,7 @@ async def test_a_runtime_that_was_away_is_told_the_range_later(tmp_path: Path, m
     bench = Bench(tmp_path)
     bench.api.put("/api/v1/nodes/node-1", {"metadata": {"name": "node-1"}, "spec": {"podCIDR": "10.244.1.0/24"}})
     bench.runtime.fail["set_pod_cidr"] = "down"
-    tasks = [spawn(work, "keeper") for work in (bench.keeper.run(), bench.keeper.keep_network())]
+    tasks = [spawn(work, "keeper") for work in (bench.keeper.run(), bench.keeper.reconcile_network())]
     await bench.settle()
     bench.runtime.fail.clear()
     await bench.settle(70.0)

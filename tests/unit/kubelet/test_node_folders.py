@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from kubeclient.agreements import node_folders
-from kubeclient.agreements.node_folders import DISCARD, GONE, MAKE, PREFIX, REMOVE
-from kubelet.volumes.node_folders import RETRY, NodeFolders
+from kubeclient.contracts import local_path_volumes
+from kubeclient.contracts.local_path_volumes import DISCARD, GONE, MAKE, PREFIX, REMOVE
+from kubelet.volumes.local_provisioner import RETRY, LocalProvisioner
 from kubelet.volumes.standard import REPLACED, StandardVolumes
 from tests.quick_clock import QuickClock
 from tests.unit.kubelet.fake_api import FakeApi
@@ -27,7 +27,7 @@ class Bench:
         self.api.put(NODE, {"metadata": {"name": "n"}})
         self.used: set[str] = set()
         self.volumes = StandardVolumes(root / "node-folders")
-        self.folders = NodeFolders(self.volumes, "n", self.api, self.clock, Unmounted(), self.used.__contains__)
+        self.folders = LocalProvisioner(self.volumes, "n", self.api, self.clock, Unmounted(), self.used.__contains__)
         self.path = self.folders.place / NAME
 
     def note(self, name: str = NAME) -> str:
@@ -50,10 +50,10 @@ async def bench(tmp_path: Path) -> AsyncIterator[Bench]:
 
 
 async def test_a_folder_for_containers_of_any_user_and_nobody_else_of_the_host(bench: Bench) -> None:
-    assert await bench.ask(MAKE) == node_folders.made(str(bench.path))
+    assert await bench.ask(MAKE) == local_path_volumes.made(str(bench.path))
     assert (bench.path.stat().st_mode & 0o777, bench.path.parent.stat().st_mode & 0o777) == (0o777, 0o700)
     (bench.path / "file").write_text("kept")
-    assert await bench.ask(MAKE) == node_folders.made(str(bench.path)), "asked again it is the same"
+    assert await bench.ask(MAKE) == local_path_volumes.made(str(bench.path)), "asked again it is the same"
     assert (bench.path / "file").read_text() == "kept"
 
 
@@ -121,9 +121,9 @@ async def test_what_was_never_given_to_anybody_goes_only_if_it_is_empty(bench: B
 async def test_a_node_that_cannot_says_why(bench: Bench) -> None:
     bench.folders.place.parent.mkdir(parents=True)
     bench.folders.place.write_text("a file in its place")
-    assert await bench.ask(MAKE) == node_folders.failed("cannot make a folder for the volume: File exists")
+    assert await bench.ask(MAKE) == local_path_volumes.failed("cannot make a folder for the volume: File exists")
 
 
 @pytest.mark.parametrize("name", ["..", "other", "pvc-1.x", "pvc-", "pvc-A", "pvc-1/../..", "pvc-1\n"])
 def test_names_that_are_no_volumes_are_not_heeded(name: str) -> None:
-    assert node_folders.notes({PREFIX + name: REMOVE, PREFIX + NAME: REMOVE}) == {NAME: REMOVE}
+    assert local_path_volumes.notes({PREFIX + name: REMOVE, PREFIX + NAME: REMOVE}) == {NAME: REMOVE}

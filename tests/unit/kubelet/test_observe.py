@@ -6,9 +6,9 @@ from typing import Any
 import pytest
 
 from kubelet.containers import config as labels
-from kubelet.cri.observe import observe_pod
-from kubelet.observed import State
-from kubelet.sync.admit import PodFailure, refused_status
+from kubelet.cri.runtime_status import observe_pod
+from kubelet.runtime_state import State
+from kubelet.sync.admit import PodFailure, rejected_status
 from kubelet.sync.conditions import StatusInputs
 from kubelet.sync.status import generate_status
 from skiff_pb.cri import runtime_pb2 as cri
@@ -112,4 +112,4 @@ async def test_whose_rights_a_container_has_is_in_the_pods_status() -> None:
 
 
 def test_a_refused_pods_status_says_for_which_spec_it_is() -> None:
-    assert refused_status(make_pod("a"), PodFailure("OutOfcpu", "too much"), 0.0)["observedGeneration"] == 1
+    assert rejected_status(make_pod("a"), PodFailure("OutOfcpu", "too much"), 0.0)["observedGeneration"] == 1

@@ -14,11 +14,11 @@ import httpx
 import pytest
 
 from apimachinery.errors import StatusError
-from kubelet.devices.health import FRESH
+from kubelet.devices.health import HEALTH_TIMEOUT
 from kubelet.images.credentials import DOCKER_CONFIG
 from kubelet.pod import from_object
-from kubelet.sync.publish import MAX_DELAY, StatusPublisher
-from kubelet.volumes.csi.driver import of_volume
+from kubelet.sync.status_publisher import MAX_DELAY, StatusPublisher
+from kubelet.volumes.csi.driver import source_from_pv
 from kubelet.volumes.csi.mounting import REPUBLISH
 from kubelet.volumes.payload import VolumeError
 from tests.csi_driver import NAME
@@ -89,7 +89,7 @@ async def test_a_driver_that_is_away_keeps_no_volume_of_another_driver_mounted(
     """Otherwise the pod's successor on another node cannot get that volume."""
     bench = make()
     await bench.register()
-    own = of_volume("pv", volume(), read_only=False)
+    own = source_from_pv("pv", volume(), read_only=False)
     other = replace(own, driver="other.example.com", name="other")
     bench.api.put(f"{DRIVERS}/{other.driver}", bench.api.objects[f"{DRIVERS}/{NAME}"])
     driver = bench.drivers.find(NAME)
@@ -114,7 +114,7 @@ async def test_a_pod_shows_soon_that_the_driver_of_its_devices_has_fallen_silent
     await bench.until(lambda: bench.phase(path) == "Running")
     for health in ("Unknown", "Healthy"):
         device["health"] = health
-        bench.clock.advance(FRESH)
+        bench.clock.advance(HEALTH_TIMEOUT)
         await settled()
         assert bench.api.status(path)["containerStatuses"][0]["allocatedResourcesStatus"][0]["resources"] == [device]
 

@@ -16,9 +16,9 @@ from component_base.pki import CertificateAuthority, Usage
 from component_base.rpc import Code
 from kubeclient.kubeconfig import document
 from kubelet.agent import Agent
-from kubelet.cri.client import RuntimeFailure
-from kubelet.server.front import Pages
-from kubelet.server.stats import Stats
+from kubelet.cri.client import CriError
+from kubelet.server.middleware import LazyApiApp
+from kubelet.server.stats import StatsProvider
 from kubelet.server.summary import summary
 from kubelet.settings import KubeletSettings
 from skiff_pb.cri import runtime_pb2 as cri
@@ -36,8 +36,8 @@ def agent(tmp_path: Path) -> Agent:
 
 
 async def ask(agent: Agent, path: str, method: str = "GET") -> httpx.Response:
-    stats = Stats(agent)
-    transport = httpx.ASGITransport(Pages(agent, stats))
+    stats = StatsProvider(agent)
+    transport = httpx.ASGITransport(LazyApiApp(agent, stats))
     async with httpx.AsyncClient(transport=transport, base_url="http://x") as client:
         return await client.request(method, path)
 
@@ -147,13 +147,13 @@ async def test_one_measurement_serves_all_who_wait_for_it(agent: Agent, monkeypa
         begun[0] += 1
         await may_end.wait()
         if begun[0] == 3:
-            raise RuntimeFailure(Code.UNAVAILABLE, "for a test")
+            raise CriError(Code.UNAVAILABLE, "for a test")
         agent.clock.advance(5)  # type: ignore[attr-defined]
         return []
 
     monkeypatch.setattr(agent.runtime, "container_stats", slowly)
     monkeypatch.setattr("kubelet.server.stats.FIRST_GAP", 0)
-    stats = Stats(agent)
+    stats = StatsProvider(agent)
     left = asyncio.ensure_future(stats.sample())
     waiting = [asyncio.ensure_future(stats.sample()) for _ in range(5)]
     await asyncio.sleep(0)
@@ -163,7 +163,7 @@ async def test_one_measurement_serves_all_who_wait_for_it(agent: Agent, monkeypa
     assert begun == [2]
     agent.clock.advance(5)  # type: ignore[attr-defined]
     failures = await asyncio.gather(*(stats.sample() for _ in range(5)), return_exceptions=True)
-    assert {type(failure) for failure in failures} == {RuntimeFailure}
+    assert {type(failure) for failure in failures} == {CriError}
     assert begun == [3]
 
 
@@ -174,7 +174,7 @@ async def test_the_kubelet_and_its_runtime_are_measured(agent: Agent, tmp_path: 
             SystemClock(),
             replace(agent.settings, container_runtime_endpoint=f"unix://{runtime}"),
         )
-        stats = Stats(agent)
+        stats = StatsProvider(agent)
         node = summary(await stats.sample(), "node-1", 0.0, {}, {})["node"]
     assert [one["name"] for one in node["systemContainers"]] == ["kubelet", "runtime"]
     for one in node["systemContainers"]:  # here, both are this process

@@ -14,12 +14,12 @@ from msgspec.structs import replace
 
 from apimachinery import Obj
 from component_base.tasks import spawn
-from kubelet.containers.dns import Resolver, host_name_and_domain, hosts_file, parse_resolv_conf, pod_resolver
-from kubelet.objects import WatchedObjects
+from kubelet.config_object_cache import ConfigObjectCache
+from kubelet.containers.dns import ResolvConf, host_name_and_domain, hosts_file, parse_resolv_conf, pod_resolver
+from kubelet.disk_cleanup import prune_rotated_logs, rename_large
 from kubelet.pod import from_object
-from kubelet.storage import rename_large, tidy_rotated
-from kubelet.sync.clean import stale_containers, stale_sandboxes
-from kubelet.sync.publish import REPAIR_PAUSE, StatusPublisher, status_patch
+from kubelet.sync.container_gc import stale_containers, stale_sandboxes
+from kubelet.sync.status_publisher import REPAIR_PAUSE, StatusPublisher, status_patch
 from kubelet.sync.stop import grace_period
 from tests.manual_clock import ManualClock
 from tests.unit.kubelet.fake_api import FakeApi
@@ -45,12 +45,12 @@ def test_the_grace_period_comes_from_the_nearest_wish() -> None:
 def test_an_option_of_the_resolver_without_a_value_has_no_colon() -> None:
     options = [{"name": "debug", "value": ""}, {"name": "edns0"}, {"name": "ndots", "value": "2"}]
     pod = make_pod("a", dnsConfig={"options": options})
-    assert pod_resolver(pod, ("192.0.2.1",), "", Resolver()).options == ("ndots:2", "debug", "edns0")
+    assert pod_resolver(pod, ("192.0.2.1",), "", ResolvConf()).options == ("ndots:2", "debug", "edns0")
 
 
 def test_a_hosts_resolver_without_a_domain_leads_to_no_root_domain() -> None:
     text = "nameserver 192.0.2.1\nnameserver 192.0.2.2\noptions edns0\noptions trust-ad ndots:2\nsearch {}\n"
-    found = Resolver(("192.0.2.1", "192.0.2.2"), (), ("edns0", "trust-ad", "ndots:2"))
+    found = ResolvConf(("192.0.2.1", "192.0.2.2"), (), ("edns0", "trust-ad", "ndots:2"))
     assert parse_resolv_conf(text.format(".")) == found
     assert parse_resolv_conf(text.format("example.com. org")).searches == ("example.com", "org")
 
@@ -67,8 +67,8 @@ def test_a_pod_with_the_hosts_resolvers_can_reach_them(
     hosts: tuple[str, ...], more: dict[str, Any], expected: tuple[str, ...]
 ) -> None:
     pod = make_pod("a", dnsPolicy="Default", **more)
-    found = pod_resolver(pod, ("192.0.2.1",), "cluster.local", Resolver(hosts, ("example.com",)))
-    assert found == Resolver(expected, ("example.com",))
+    found = pod_resolver(pod, ("192.0.2.1",), "cluster.local", ResolvConf(hosts, ("example.com",)))
+    assert found == ResolvConf(expected, ("example.com",))
 
 
 def test_a_pod_with_a_dot_in_its_name_finds_itself() -> None:
@@ -257,7 +257,7 @@ def test_a_large_log_is_moved_away_and_older_ones_are_compressed(tmp_path: Path)
         path.write_bytes(b"%d" % stamp * 100)
         assert rename_large(path, 100, stamp)
         path.write_bytes(b"")
-        tidy_rotated(path, 3)
+        prune_rotated_logs(path, 3)
     left = sorted(p.name for p in tmp_path.iterdir())
     assert left == ["0.log", "0.log.4.gz", "0.log.5"]
     assert gzip.decompress((tmp_path / "0.log.4.gz").read_bytes()) == b"4" * 100
@@ -266,7 +266,7 @@ def test_a_large_log_is_moved_away_and_older_ones_are_compressed(tmp_path: Path)
 async def test_objects_are_watched_as_long_as_a_pod_holds_them() -> None:
     api, clock = FakeApi(), ManualClock()
     woken: list[str] = []
-    store = WatchedObjects(api, clock, woken.append)
+    store = ConfigObjectCache(api, clock, woken.append)
     path = "/api/v1/namespaces/default/configmaps/c"
 
     def put(value: str) -> None:
@@ -292,7 +292,7 @@ async def test_config_maps_have_texts_and_bytes_and_secrets_only_bytes() -> None
         "/api/v1/namespaces/default/configmaps/c", {"metadata": meta, "data": {"t": "é"}, "binaryData": {"b": "/w=="}}
     )
     api.put("/api/v1/namespaces/default/secrets/c", {"metadata": meta, "data": {"s": "/w=="}})
-    store = WatchedObjects(api, ManualClock(), lambda _: None)
+    store = ConfigObjectCache(api, ManualClock(), lambda _: None)
     found = await store.acquire("pod-1", {C, ("secrets", "default", "c")})
     assert found.config_maps == {"c": {"t": "é".encode(), "b": b"\xff"}}
     assert found.secrets == {"c": {"s": b"\xff"}}
@@ -308,7 +308,7 @@ class Silent(FakeApi):
 @pytest.mark.parametrize("later", range(4))
 async def test_a_kubelet_that_stops_ends_a_worker_whose_objects_come_just_then(later: int) -> None:
     """`asyncio.wait_for` could forget the cancellation, and then the kubelet waited for this worker without end."""
-    store = WatchedObjects(Silent(), ManualClock(), lambda _: None)
+    store = ConfigObjectCache(Silent(), ManualClock(), lambda _: None)
     worker = asyncio.create_task(store.acquire("pod-1", {C}))
     await settled()
     (watched,) = store._watched.values()

@@ -5,9 +5,9 @@ from typing import Any
 import pytest
 
 from kubelet.backoff import Backoff
-from kubelet.observed import PodSeen, Probed
 from kubelet.pod import Pod
-from kubelet.sync.plan import PodActions, Start, backoff_key, compute_pod_actions
+from kubelet.runtime_state import ProbeResults, RuntimePod
+from kubelet.sync.plan import ContainerToStart, PodActions, backoff_key, compute_pod_actions
 from tests.unit.kubelet.pods import created, exited, make_pod, running, sandbox, seen, unknown
 
 RULE = {"action": "RestartAllContainers", "exitCodes": {"operator": "In", "values": [42]}}
@@ -25,13 +25,13 @@ GROWN: dict[str, Any] = {
 @dataclass
 class Case:
     pod: Pod
-    seen: Callable[[Pod], PodSeen]
+    seen: Callable[[Pod], RuntimePod]
     starts: tuple[tuple[str, int], ...] = ()
     kills: tuple[str, ...] = ()
     kill_pod: bool = False
     create: bool = False
     attempt: int = 0
-    probed: Probed = field(default_factory=Probed)
+    probed: ProbeResults = field(default_factory=ProbeResults)
 
 
 CASES = {
@@ -179,7 +179,7 @@ CASES = {
         make_pod("a", init=("s",), sidecars=("s",), extra={"s": {"startupProbe": PROBE}}),
         lambda p: seen(p, running(p, "s")),
         starts=(("a", 0),),
-        probed=Probed(started=frozenset({"s-0"})),
+        probed=ProbeResults(started=frozenset({"s-0"})),
     ),
     "a sidecar with a new image is restarted": Case(
         make_pod("a", init=("s",), sidecars=("s",)),
@@ -212,19 +212,19 @@ CASES = {
         lambda p: seen(p, running(p, "a"), running(p, "b")),
         starts=(("a", 1),),
         kills=("Container a failed liveness probe, will be restarted",),
-        probed=Probed(liveness_failed=frozenset({"a-0"})),
+        probed=ProbeResults(liveness_failed=frozenset({"a-0"})),
     ),
     "failed startup kills for good under Never": Case(
         make_pod("a", "b", policy="Never"),
         lambda p: seen(p, running(p, "a"), running(p, "b")),
         kills=("Container a failed startup probe",),
-        probed=Probed(startup_failed=frozenset({"a-0"})),
+        probed=ProbeResults(startup_failed=frozenset({"a-0"})),
     ),
     "the pod ends with its last container under Never": Case(
         make_pod("a", policy="Never"),
         lambda p: seen(p, running(p, "a")),
         kill_pod=True,
-        probed=Probed(startup_failed=frozenset({"a-0"})),
+        probed=ProbeResults(startup_failed=frozenset({"a-0"})),
     ),
     "a changed image restarts the container": Case(
         make_pod("a"),
@@ -278,10 +278,10 @@ def test_plan(name: str) -> None:
 def test_an_end_that_is_yet_to_come_holds_nobody_up() -> None:
     """The clock was set back in the meantime."""
     pod, backoff = make_pod(), Backoff()
-    assert _restart(backoff, pod, at=9999.0, now=1000.0).starts == (Start("a", 1, "container"),)
+    assert _restart(backoff, pod, at=9999.0, now=1000.0).starts == (ContainerToStart("a", 1, "container"),)
     backoff.next(backoff_key(pod.spec.containers[0]), 9990.0, 9991.0)
     assert _restart(backoff, pod, at=9999.0, now=10000.0).waiting
-    assert _restart(backoff, pod, at=9999.0, now=1000.0).starts == (Start("a", 1, "container"),)
+    assert _restart(backoff, pod, at=9999.0, now=1000.0).starts == (ContainerToStart("a", 1, "container"),)
     backoff.next(backoff_key(pod.spec.containers[0]), 9999.0, 1000.0)
     assert _restart(backoff, pod, at=9999.0, now=1001.0).waiting, "the runtime's clock is ahead"
 
@@ -299,7 +299,7 @@ def test_restarts_back_off_from_ten_seconds_to_five_minutes() -> None:
         waiting = _restart(backoff, pod, at=now, now=now)
         delays.append(waiting.waiting["a"].until - now if waiting.waiting else 0.0)
         ready_at = now + delays[-1]
-        assert _restart(backoff, pod, at=now, now=ready_at).starts == (Start("a", 1, "container"),)
+        assert _restart(backoff, pod, at=now, now=ready_at).starts == (ContainerToStart("a", 1, "container"),)
         backoff.next(key, now, ready_at)
         now = ready_at + 1
     assert delays == [0, 10, 20, 40, 80, 160, 300, 300]

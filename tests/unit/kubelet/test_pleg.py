@@ -6,7 +6,7 @@ from collections.abc import AsyncGenerator
 from component_base.rpc import Code
 from component_base.tasks import spawn
 from kubelet.containers.config import POD_UID
-from kubelet.cri.client import RuntimeFailure
+from kubelet.cri.client import CriError
 from kubelet.sync.pleg import Pleg
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.manual_clock import ManualClock
@@ -43,7 +43,7 @@ class Streaming(FakeRuntime):
         while True:
             uid = await self.queue.get()
             if not uid:
-                raise RuntimeFailure(Code.UNAVAILABLE, "the connection was lost")
+                raise CriError(Code.UNAVAILABLE, "the connection was lost")
             status = cri.PodSandboxStatus(metadata=cri.PodSandboxMetadata(uid=uid))
             yield cri.ContainerEventResponse(pod_sandbox_status=status)
 

@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from component_base.http2.host import Http2Host
+from component_base.http2.host import GrpcServer
 from component_base.rpc import CallContext, RpcService
-from kubelet.devices.claims import ClaimError, DeviceDrivers
+from kubelet.devices.dra_manager import ClaimError, DraDriverRegistry
 from kubelet.volumes.csi import registry
-from kubelet.volumes.csi.registry import Drivers, NodeInfo
+from kubelet.volumes.csi.registry import CsiNodeInfoManager, PluginManager
 from skiff_pb.csi import registration_pb2 as registration
 from tests.csi_driver import NAME
 from tests.manual_clock import ManualClock
@@ -27,10 +27,10 @@ class Node:
     def __init__(self, root: Path) -> None:
         api, self.clock = FakeApi(), ManualClock()
         api.put("/api/v1/nodes/n", {"metadata": {"name": "n"}})
-        self.devices = DeviceDrivers(api, "n", self.clock, lambda: None)
-        self.drivers = Drivers(root, NodeInfo(api, "n"), self.clock, lambda: None, self.devices)
+        self.devices = DraDriverRegistry(api, "n", self.clock, lambda: None)
+        self.drivers = PluginManager(root, CsiNodeInfoManager(api, "n"), self.clock, lambda: None, self.devices)
         self.folder, self.registrations = self.drivers.folder, 0
-        self.hosts: list[Http2Host] = []
+        self.hosts: list[GrpcServer] = []
         self.folder.mkdir()
 
     async def get_info(self, _: registration.Empty, __: CallContext) -> registration.PluginInfo:
@@ -43,7 +43,7 @@ class Node:
         return registration.Empty()
 
     async def listen(self, path: Path) -> None:
-        host = Http2Host([RpcService(registration.DESCRIPTOR.services_by_name["Registration"], self)])
+        host = GrpcServer([RpcService(registration.DESCRIPTOR.services_by_name["Registration"], self)])
         host.add_listener(f"unix://{path}")
         self.hosts.append(host)
         await host.start()
@@ -112,7 +112,7 @@ async def test_a_csi_driver_whose_sidecar_starts_again_stays_on_the_node(make: M
     bench = make()
     await bench.register()
     first = bench.drivers.find(NAME)
-    host = Http2Host([RpcService(registration.DESCRIPTOR.services_by_name["Registration"], bench.driver)])
+    host = GrpcServer([RpcService(registration.DESCRIPTOR.services_by_name["Registration"], bench.driver)])
     host.add_listener(f"unix://{tmp_path / 'new'}")
     bench.hosts.append(host)
     await host.start()

@@ -12,8 +12,8 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
 from kubelet.pod import Pod
-from kubelet.volumes.grants import BUNDLES, REQUESTS, SPREAD, Grants
-from kubelet.volumes.payload import NotYet, VolumeError
+from kubelet.volumes.payload import VolumeError, VolumePendingError
+from kubelet.volumes.projected_credentials import BUNDLES, MAX_JITTER, REQUESTS, ProjectedCredentials
 from tests.manual_clock import ManualClock
 from tests.pod_signer import NAME, Signer
 from tests.unit.kubelet.fake_api import FakeApi, RecordedEvents
@@ -32,7 +32,7 @@ class Node:
         self.api.put("/api/v1/namespaces/default/serviceaccounts/default", {"metadata": {"name": "default"}})
         self.signer = Signer(NOW)
         self.woken = asyncio.Event()
-        self.grants = Grants(self.api, self.clock, "n", self.events, self.wake)
+        self.grants = ProjectedCredentials(self.api, self.clock, "n", self.events, self.wake)
 
     def wake(self, uid: str) -> None:
         assert uid == UID
@@ -77,7 +77,7 @@ def certified(kind: str = "ECDSAP256") -> Pod:
 async def test_a_pod_gets_its_certificate_when_it_is_signed(node: Node) -> None:
     pod = certified()
     for _ in range(2):
-        with pytest.raises(NotYet, match="not issued yet"):
+        with pytest.raises(VolumePendingError, match="not issued yet"):
             await node.files(pod)
     (request,) = node.requests()
     await node.sign(request)
@@ -90,12 +90,12 @@ async def test_a_pod_gets_its_certificate_when_it_is_signed(node: Node) -> None:
 
 async def test_it_is_renewed_in_time_and_used_until_then(node: Node) -> None:
     pod = certified()
-    with pytest.raises(NotYet):
+    with pytest.raises(VolumePendingError):
         await node.files(pod)
     await node.sign(node.requests()[0])
     first = await node.files(pod)
     at = node.grants.renew_at(UID)
-    assert NOW + 1800 <= at <= NOW + 1800 + SPREAD
+    assert NOW + 1800 <= at <= NOW + 1800 + MAX_JITTER
     node.clock.advance(at - NOW)
     assert await node.files(pod) == first
     _, request = node.requests()
@@ -106,7 +106,7 @@ async def test_it_is_renewed_in_time_and_used_until_then(node: Node) -> None:
 
 async def test_events_tell_of_certificates_that_grow_old(node: Node) -> None:
     pod = certified()
-    with pytest.raises(NotYet):
+    with pytest.raises(VolumePendingError):
         await node.files(pod)
     await node.sign(node.requests()[0])
     first = await node.files(pod)
@@ -118,10 +118,10 @@ async def test_events_tell_of_certificates_that_grow_old(node: Node) -> None:
 
 async def test_a_refusal_is_final_and_a_lost_request_is_made_again(node: Node) -> None:
     pod = certified()
-    with pytest.raises(NotYet):
+    with pytest.raises(VolumePendingError):
         await node.files(pod)
     await node.change(node.requests()[0], None)
-    with pytest.raises(NotYet):
+    with pytest.raises(VolumePendingError):
         await node.files(pod)
     answer = {"type": "Denied", "status": "True", "reason": "UnsupportedKeyType", "message": "take RSA3072"}
     await node.change(node.requests()[0], {"status": {"conditions": [answer]}})
@@ -141,7 +141,7 @@ async def test_a_refusal_is_final_and_a_lost_request_is_made_again(node: Node) -
     ],
 )
 async def test_keys(node: Node, kind: str, made: type, size: int) -> None:
-    with pytest.raises(NotYet):
+    with pytest.raises(VolumePendingError):
         await node.files(certified(kind))
     await node.sign(node.requests()[0])
     key = serialization.load_pem_private_key((await node.files(certified(kind)))["key"], None)

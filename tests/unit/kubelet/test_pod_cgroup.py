@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from kubelet.containers.cgroups import CgroupTree
+from kubelet.containers.cgroups import CgroupManager
 from kubelet.containers.resources import MIN_SHARES, PodCgroup, cpu_shares, node_cgroup, pod_cgroup, qos_class
 from tests.unit.kubelet.pods import make_pod
 
@@ -58,7 +58,7 @@ def test_pods_without_requests_take_nothing_from_those_that_have_some(tmp_path: 
     (tmp_path / "cpu").mkdir()
     if version == 2:
         (tmp_path / "cgroup.controllers").write_text("cpu")
-    tree = CgroupTree(tmp_path)
+    tree = CgroupManager(tmp_path)
 
     def weights() -> list[int]:
         return [int((tmp_path / file.format(f"kubepods/{name}")).read_text()) for name in ("burstable", "besteffort")]
@@ -68,7 +68,7 @@ def test_pods_without_requests_take_nothing_from_those_that_have_some(tmp_path: 
     tree.ensure("/kubepods/burstable/pod3", PodCgroup(2048))
     assert weights() == ([3072, 2] if version == 1 else [118, 1])
 
-    tree = CgroupTree(tmp_path)  # of a kubelet that has started again
+    tree = CgroupManager(tmp_path)  # of a kubelet that has started again
     tree.recall("kubepods")
     tree.ensure("/kubepods/burstable/pod2", PodCgroup(1024))
     assert weights() == ([3072, 2] if version == 1 else [118, 1])
@@ -91,6 +91,6 @@ def test_processes_that_the_runtime_has_lost_end_with_their_pod(tmp_path: Path, 
     (container := tmp_path / "kubepods/pod1/container").mkdir(parents=True)
     with subprocess.Popen(["sleep", "20"]) as lost:
         (container / "cgroup.procs").write_text(f"0\n{lost.pid}\n")  # 0: one in another namespace
-        CgroupTree(tmp_path).remove("/kubepods/pod1", kill=is_ours)
+        CgroupManager(tmp_path).remove("/kubepods/pod1", kill=is_ours)
         lost.terminate()
     assert lost.returncode == -(signal.SIGKILL if is_ours else signal.SIGTERM)

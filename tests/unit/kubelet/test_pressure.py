@@ -11,15 +11,16 @@ from typing import Any
 import pytest
 from msgspec import structs
 
-from kubelet.containers.cgroups import CgroupTree
-from kubelet.machine import Disk
-from kubelet.node import guard, pressure
-from kubelet.node.guard import NodeGuard
-from kubelet.node.pressure import Pressure, Use
+from kubelet.containers.cgroups import CgroupManager
+from kubelet.disk_cleanup import IMAGE_PERIOD, DiskCleaner
+from kubelet.eviction_thresholds import EvictionSettings, Observation, Threshold, amount_of, parse_hard, thresholds
+from kubelet.machine import FilesystemStats
+from kubelet.node import eviction_manager
+from kubelet.node import eviction_policy as pressure
+from kubelet.node.eviction_manager import EvictionManager
+from kubelet.node.eviction_policy import PodUsage, ThresholdTracker
 from kubelet.pod import Pod
-from kubelet.storage import IMAGE_PERIOD, Storekeeper
-from kubelet.sync.admit import NodeOffer, admit
-from kubelet.thresholds import Evictions, Observation, Threshold, amount_of, parse_hard, thresholds
+from kubelet.sync.admit import NodeAdmissionInfo, admit
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.unit.kubelet.bench import Bench
 from tests.unit.kubelet.pods import make_pod
@@ -67,7 +68,7 @@ def test_flags_that_cannot_be_meant(hard: str, soft: str, complaint: str) -> Non
 
 
 def test_the_condition_lasts_longer_than_the_shortage() -> None:
-    pressure = Pressure(Evictions(thresholds=(DISK,)))
+    pressure = ThresholdTracker(EvictionSettings(thresholds=(DISK,)))
     assert (pressure.look(free(11), 0.0), pressure.conditions(0.0)) == ([], ())
     assert (pressure.look(free(9), 10.0), pressure.conditions(10.0)) == ([DISK], ("DiskPressure",))
     assert (pressure.look(free(11), 20.0), pressure.conditions(20.0)) == ([], ("DiskPressure",))
@@ -76,7 +77,7 @@ def test_the_condition_lasts_longer_than_the_shortage() -> None:
 
 def test_pods_go_until_enough_is_reclaimed() -> None:
     more = Threshold("nodefs.available", "10Gi", reclaim="5Gi")
-    pressure = Pressure(Evictions(thresholds=(more,)))
+    pressure = ThresholdTracker(EvictionSettings(thresholds=(more,)))
     assert pressure.look(free(12), 0.0) == []
     assert pressure.look(free(9), 10.0) == [more]
     assert pressure.look(free(12), 20.0) == [more]
@@ -86,7 +87,7 @@ def test_pods_go_until_enough_is_reclaimed() -> None:
 
 def test_a_soft_threshold_waits_and_begins_again_after_a_good_look() -> None:
     soft = Threshold("nodefs.available", "10Gi", grace=60.0)
-    pressure = Pressure(Evictions(thresholds=(soft,)))
+    pressure = ThresholdTracker(EvictionSettings(thresholds=(soft,)))
     assert pressure.look(free(9), 0.0) == []
     assert pressure.conditions(0.0) == ("DiskPressure",)
     assert pressure.look(free(11), 30.0) == []
@@ -114,15 +115,15 @@ def pod(uid: str, request: str = "0", priority: int = 0) -> Pod:
 )
 def test_who_goes_first(resource: str, use: dict[str, int], goes: str) -> None:
     pods = [pod("greedy", "1Gi"), pod("modest", "9Gi"), pod("low", priority=-1), pod("critical", priority=2 * 10**9)]
-    chosen = pressure.victim(pods, resource, {uid: Use(gib * GIB) for uid, gib in use.items()})
+    chosen = pressure.select_victim(pods, resource, {uid: PodUsage(gib * GIB) for uid, gib in use.items()})
     assert chosen is not None
     assert chosen.uid == goes
-    assert pressure.victim(pods[3:], resource, {}) is None
+    assert pressure.select_victim(pods[3:], resource, {}) is None
 
 
 def test_the_message_names_the_containers() -> None:
     text = pressure.message(
-        pod("x", "1Gi"), [DISK], "ephemeral-storage", free(9), Use(3 * GIB, {"a": 3 * GIB, "other": GIB})
+        pod("x", "1Gi"), [DISK], "ephemeral-storage", free(9), PodUsage(3 * GIB, {"a": 3 * GIB, "other": GIB})
     )
     assert text == (
         "The node was low on resource: ephemeral-storage. Threshold quantity: 10Gi, available: 9Gi. "
@@ -141,7 +142,7 @@ def test_the_message_names_the_containers() -> None:
     ],
 )
 def test_a_node_that_is_short_takes_few_pods(pressures: tuple[str, ...], spec: dict[str, Any], taken: bool) -> None:
-    refusal = admit(make_pod("a", **spec), (), NodeOffer("n", pressures=pressures))
+    refusal = admit(make_pod("a", **spec), (), NodeAdmissionInfo("n", pressures=pressures))
     assert (refusal is None) == taken
     if refusal is not None:
         assert (refusal.reason, refusal.message) == ("Evicted", f"The node had condition: [{pressures[0]}]. ")
@@ -154,19 +155,19 @@ async def test_pods_that_use_what_is_reserved_for_others_are_pressed(bench: Benc
     (pods / "memory.usage_in_bytes").write_text(str(7 * GIB))
     (pods / "memory.stat").write_text(f"total_cache 0\ntotal_inactive_file {GIB}\n")
     agent = bench.agent
-    agent.cgroups, agent.machine = CgroupTree(tmp_path), dataclasses.replace(agent.machine, memory_bytes=8 * GIB)
-    short = Evictions(thresholds=thresholds({"memory.available": "100Mi"}))
+    agent.cgroups, agent.machine = CgroupManager(tmp_path), dataclasses.replace(agent.machine, memory_bytes=8 * GIB)
+    short = EvictionSettings(thresholds=thresholds({"memory.available": "100Mi"}))
 
     async def tidy() -> None: ...
 
     def observe(reserved: str) -> dict[str, Observation]:
         agent.settings = dataclasses.replace(agent.settings, evictions=short, reserved={"memory": reserved})
-        made = NodeGuard(agent, SimpleNamespace(), tidy)  # type: ignore[arg-type]
+        made = EvictionManager(agent, SimpleNamespace(), tidy)  # type: ignore[arg-type]
         return dict(made._observe())
 
     seen = observe("2Gi")
     assert seen["allocatableMemory.available"] == Observation(0, 6 * GIB)
-    (due,) = Pressure(short).look({**seen, "memory.available": Observation(GIB, 8 * GIB)}, 0.0)
+    (due,) = ThresholdTracker(short).look({**seen, "memory.available": Observation(GIB, 8 * GIB)}, 0.0)
     assert due.signal == "allocatableMemory.available"
     assert observe("1Gi")["allocatableMemory.available"] == Observation(GIB, 7 * GIB)
 
@@ -186,10 +187,10 @@ async def test_a_full_disk_costs_images_first_and_then_the_pod_that_wrote_most(
         tidied.append(left[0])
         left[0] += GIB
 
-    short = Evictions(thresholds=(Threshold("nodefs.available", "2Gi"),))
+    short = EvictionSettings(thresholds=(Threshold("nodefs.available", "2Gi"),))
     bench.agent.settings = dataclasses.replace(bench.agent.settings, evictions=short)
-    monkeypatch.setattr(guard, "read_disk", lambda folder: Disk(100 * GIB, left[0], 0, 0))
-    made = NodeGuard(bench.agent, SimpleNamespace(sample=sample), tidy)  # type: ignore[arg-type]
+    monkeypatch.setattr(eviction_manager, "read_disk", lambda folder: FilesystemStats(100 * GIB, left[0], 0, 0))
+    made = EvictionManager(bench.agent, SimpleNamespace(sample=sample), tidy)  # type: ignore[arg-type]
     await made._round()
     assert (tidied, bench.phase(path)) == ([GIB], "Running"), "what nobody needs was enough"
     assert bench.agent.state.pressures == ("DiskPressure",)
@@ -215,7 +216,7 @@ async def test_what_nobody_needs_is_what_can_be_had_again(bench: Bench) -> None:
     await bench.until(lambda: bench.phase(path) == "Running")
     bench.runtime.images.add("skiff.local/mine:1")
     bench.runtime.fail["remove_image"] = "somebody else holds it"  # but perhaps not the next one
-    storekeeper = Storekeeper(bench.agent)
+    storekeeper = DiskCleaner(bench.agent)
     await storekeeper.tidy()
 
     async def removed() -> set[str]:
@@ -235,11 +236,11 @@ async def test_what_nobody_needs_is_what_can_be_had_again(bench: Bench) -> None:
 async def test_images_that_nothing_has_used_for_long_go_though_there_is_room(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("kubelet.storage.read_disk", lambda folder: Disk(10 * GIB, 9 * GIB, 0, 0))
+    monkeypatch.setattr("kubelet.disk_cleanup.read_disk", lambda folder: FilesystemStats(10 * GIB, 9 * GIB, 0, 0))
     bench.agent.settings = dataclasses.replace(bench.agent.settings, image_maximum_gc_age=IMAGE_PERIOD)
     path = bench.pod("a")
     await bench.until(lambda: bench.phase(path) == "Running")
-    collecting = asyncio.create_task(Storekeeper(bench.agent).collect_images())
+    collecting = asyncio.create_task(DiskCleaner(bench.agent).collect_images())
     for _ in range(3):
         await settled()
         assert not [call for call in bench.runtime.calls if call.startswith("remove_image")]
@@ -254,19 +255,19 @@ async def test_images_that_nothing_has_used_for_long_go_though_there_is_room(
 async def test_a_disk_that_images_do_not_fill_is_reported(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
     read = list[Path]()
 
-    def read_disk(folder: Path) -> Disk:
+    def read_disk(folder: Path) -> FilesystemStats:
         read.append(folder)
-        return Disk(10 * GIB, GIB, 0, 0)
+        return FilesystemStats(10 * GIB, GIB, 0, 0)
 
     images = Path("/proc")  # another disk than the kubelet's folder
-    monkeypatch.setattr("kubelet.storage.read_disk", read_disk)
+    monkeypatch.setattr("kubelet.disk_cleanup.read_disk", read_disk)
     usage = cri.FilesystemUsage(fs_id=cri.FilesystemIdentifier(mountpoint=str(images)))
 
     async def filesystem() -> list[cri.FilesystemUsage]:
         return [usage]
 
     monkeypatch.setattr(bench.runtime, "filesystem", filesystem)
-    collecting = asyncio.create_task(Storekeeper(bench.agent).collect_images())
+    collecting = asyncio.create_task(DiskCleaner(bench.agent).collect_images())
     for _ in range(2):
         await settled()
         bench.clock.advance(IMAGE_PERIOD)
@@ -281,7 +282,7 @@ async def test_a_disk_that_images_do_not_fill_is_reported(bench: Bench, monkeypa
 async def test_an_image_stays_that_a_pod_takes_while_others_are_removed(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    storekeeper, removed = Storekeeper(bench.agent), list[str]()
+    storekeeper, removed = DiskCleaner(bench.agent), list[str]()
 
     async def slowly(image: str) -> None:
         removed.append(image)
@@ -298,7 +299,7 @@ async def test_an_image_stays_that_a_pod_takes_while_others_are_removed(
 
 async def test_two_collections_of_images_may_overlap(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
     """The regular one, and that of a node whose disk is full."""
-    storekeeper, filesystem = Storekeeper(bench.agent), bench.runtime.filesystem
+    storekeeper, filesystem = DiskCleaner(bench.agent), bench.runtime.filesystem
 
     async def slowly() -> list[cri.FilesystemUsage]:
         monkeypatch.undo()

@@ -6,10 +6,10 @@ from typing import Any
 import pytest
 
 from component_base.rpc import Code
-from kubelet.cri.client import RuntimeFailure
+from kubelet.cri.client import CriError
 from kubelet.pod import ExecAction, Probe
-from kubelet.prober.check import Outcome, ProbeTarget, check, check_exec
-from kubelet.prober.workers import ProbeKind, Prober, ProbeState
+from kubelet.prober.probes import ProbeOutcome, ProbeTarget, check, check_exec
+from kubelet.prober.workers import ProbeKind, ProbeManager, ProbeState
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.manual_clock import ManualClock
 from tests.unit.kubelet.fake_api import RecordedEvents
@@ -34,12 +34,12 @@ class Bench:
         self.lasts = 0.0
         self.events = RecordedEvents()
         self.changed: list[str] = []
-        self.prober = Prober(self._check, self.events, self.clock, self.changed.append)
+        self.prober = ProbeManager(self._check, self.events, self.clock, self.changed.append)
 
-    async def _check(self, probe: Probe, target: ProbeTarget) -> Outcome:
+    async def _check(self, probe: Probe, target: ProbeTarget) -> ProbeOutcome:
         self.asked.append(target.pod_ip)
         await self.clock.sleep(self.lasts)
-        return Outcome(self.answers.get(target.container.name, True), "told")
+        return ProbeOutcome(self.answers.get(target.container.name, True), "told")
 
     async def pass_seconds(self, seconds: int) -> None:
         for _ in range(seconds):
@@ -168,9 +168,9 @@ async def test_a_probe_that_is_stopped_as_its_command_ends_is_stopped() -> None:
 
 async def test_a_command_that_takes_too_long_is_told_in_upstreams_words() -> None:
     runtime = Slow()
-    runtime.end.set_exception(RuntimeFailure(Code.DEADLINE_EXCEEDED, "too late"))
+    runtime.end.set_exception(CriError(Code.DEADLINE_EXCEEDED, "too late"))
     outcome = await check_exec(runtime, "a", ["sh", "-c", 'echo "a"'], 1.0)  # type: ignore[arg-type]
-    assert outcome == Outcome(False, r'command timed out: "sh -c echo \"a\"" timed out after 1s')
+    assert outcome == ProbeOutcome(False, r'command timed out: "sh -c echo \"a\"" timed out after 1s')
 
 
 async def test_after_the_clock_was_set_back_the_first_probe_comes_no_later() -> None:

@@ -14,13 +14,13 @@ from msgspec.structs import replace
 
 from kubelet import metrics
 from kubelet.containers.config import container_config, sandbox_config
-from kubelet.containers.dns import Resolver
-from kubelet.containers.facts import ConfigError, NodeFacts
+from kubelet.containers.config_inputs import ConfigError, NodeProperties
+from kubelet.containers.dns import ResolvConf
 from kubelet.containers.resources import container_resources, oom_score_adj
 from kubelet.containers.security import container_security
 from kubelet.containers.sysctls import allowed_sysctls
-from kubelet.containers.user_ranges import own_users
-from kubelet.sync.admit import NodeOffer, admit
+from kubelet.containers.user_namespaces import allocate_user_namespace
+from kubelet.sync.admit import NodeAdmissionInfo, admit
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.unit.kubelet.bench import Bench
 from tests.unit.kubelet.pods import make_pod
@@ -71,14 +71,14 @@ def sysctl(name: str) -> dict[str, Any]:
     ],
 )
 def test_what_the_node_cannot_give(spec: dict[str, Any], node: dict[str, Any], reason: str, message: str) -> None:
-    refusal = admit(make_pod("a", **spec), [], NodeOffer("n", **node))
+    refusal = admit(make_pod("a", **spec), [], NodeAdmissionInfo("n", **node))
     assert (refusal.reason if refusal else "") == reason
     assert refusal is None or refusal.message == message or not message
 
 
 def test_one_container_is_enough_to_need_apparmor() -> None:
     pod = make_pod("a", "b", extra={"b": security(appArmorProfile=LOCAL)})
-    refusal = admit(pod, [], NodeOffer("n"))
+    refusal = admit(pod, [], NodeAdmissionInfo("n"))
     assert refusal is not None
     assert refusal.reason == "AppArmor"
 
@@ -87,10 +87,10 @@ def test_static_pods_name_an_apparmor_profile_in_an_annotation() -> None:
     pod = make_pod("a", "b")
     notes = {"container.apparmor.security.beta.kubernetes.io/b": "localhost/strict"}
     pod = replace(pod, metadata=replace(pod.metadata, annotations=notes))
-    refusal = admit(pod, [], NodeOffer("n"))
+    refusal = admit(pod, [], NodeAdmissionInfo("n"))
     assert refusal is not None
     assert refusal.reason == "AppArmor"
-    given = [container_security(pod, one, cri.Image(), NodeFacts("n")).apparmor for one in pod.spec.containers]
+    given = [container_security(pod, one, cri.Image(), NodeProperties("n")).apparmor for one in pod.spec.containers]
     assert [one.localhost_ref for one in given] == ["", "strict"]
 
 
@@ -102,7 +102,7 @@ def test_parameters_of_the_whole_host_cannot_be_allowed(pattern: str) -> None:
 
 def test_huge_pages_need_a_node_that_has_them() -> None:
     pod = make_pod("a", extra={"a": {"resources": {"requests": {"hugepages-2Mi": "4Mi", "example.com/fpga": "1"}}}})
-    refusal = admit(pod, [], NodeOffer("n", allocatable={"cpu": "1", "pods": "3"}))
+    refusal = admit(pod, [], NodeAdmissionInfo("n", allocatable={"cpu": "1", "pods": "3"}))
     assert refusal is not None
     assert refusal.reason == "OutOfhugepages-2Mi"
 
@@ -112,7 +112,7 @@ def config(
 ) -> cri.ContainerConfig:
     """`resources`: those of the pod as a whole."""
     pod = make_pod("a", extra={"a": spec}, resources=resources)
-    facts = NodeFacts("n", **node)
+    facts = NodeProperties("n", **node)
     return container_config(
         pod, pod.spec.containers[0], attempt=0, image=cri.Image(id="i"), environment={}, mounts=mounts, node=facts
     )
@@ -179,7 +179,7 @@ def test_containers_may_swap_in_proportion_to_their_request(
 ) -> None:
     resources = {name: {"memory": amount} for name, amount in memory.items()}
     pod = make_pod("a", extra={"a": {"resources": resources}}, priority=priority)
-    given = container_resources(pod, pod.spec.containers[0], NodeFacts("n", memory_bytes=4 << 30, swap_bytes=swap))
+    given = container_resources(pod, pod.spec.containers[0], NodeProperties("n", memory_bytes=4 << 30, swap_bytes=swap))
     assert given.unified.get("memory.swap.max") == limit
 
 
@@ -200,13 +200,13 @@ def test_seccomp_default_applies_only_to_containers_without_a_profile() -> None:
 
 def test_the_runtime_gets_parameters_with_dots() -> None:
     pod = make_pod("a", **sysctl("net/ipv4/conf/eth0.1/rp_filter"))
-    made = sandbox_config(pod, attempt=0, hostname="web", resolver=Resolver(), log_dir="", cgroup_parent="")
+    made = sandbox_config(pod, attempt=0, hostname="web", resolver=ResolvConf(), log_dir="", cgroup_parent="")
     assert dict(made.linux.sysctls) == {"net.ipv4.conf.eth0/1.rp_filter": "1"}
 
 
 async def test_without_a_user_namespace_a_pod_does_not_run(bench: Bench) -> None:
     def counted() -> tuple[float, float]:
-        return metrics.OWN_USERS.counts[()], metrics.OWN_USERS_ERRORS.counts[()]
+        return metrics.USERNS_PODS.counts[()], metrics.USERNS_PODS_ERRORS.counts[()]
 
     before = counted()
     path = bench.pod("a", hostUsers=False)
@@ -227,7 +227,7 @@ async def test_without_a_user_namespace_a_pod_does_not_run(bench: Bench) -> None
 
 def test_each_pod_has_users_that_no_other_has(tmp_path: Path) -> None:
     def first(uid: str, node: str = "here") -> int:
-        return own_users(tmp_path / node, uid, tmp_path).uids[0].host_id
+        return allocate_user_namespace(tmp_path / node, uid, tmp_path).uids[0].host_id
 
     assert (first("a"), first("b")) == (first("a"), first("b")) != (first("a", "there"), first("b", "there"))
     (tmp_path / "subuid").write_text("ann:1000:1\n\nkubelet:131072:131072\n")
@@ -248,7 +248,7 @@ def test_each_pod_has_users_that_no_other_has(tmp_path: Path) -> None:
 def test_the_kernel_accepts_all_ranges(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """It refuses one that ends with the last number, 2**32 - 1, which stands for nobody."""
     monkeypatch.setattr(secrets, "choice", max)
-    assert own_users(tmp_path, "a", tmp_path).uids[0].host_id + 65536 < 2**32
+    assert allocate_user_namespace(tmp_path, "a", tmp_path).uids[0].host_id + 65536 < 2**32
 
 
 async def test_a_mount_that_must_be_read_only_all_the_way_down(bench: Bench) -> None:

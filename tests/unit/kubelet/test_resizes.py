@@ -8,9 +8,9 @@ import pytest
 from msgspec import structs
 
 from kubelet.pod import Pod, Resources, from_object
-from kubelet.sync import fleet
+from kubelet.sync import pod_workers
 from kubelet.sync.admit import PodFailure
-from kubelet.sync.allocation import Allocation, grant_resizes
+from kubelet.sync.allocation import PodAllocation, grant_resizes
 from tests.unit.kubelet.bench import Bench
 from tests.unit.kubelet.fake_api import RecordedEvents
 from tests.unit.kubelet.pods import make_pod
@@ -117,11 +117,11 @@ async def test_however_many_resizes_wait_they_are_tried_together(bench: Bench, m
     await bench.until(lambda: all(shares(bench, path)[2] == "Deferred" for path in paths))
     tried: list[int] = []
 
-    def grant(waiting: list[Allocation], *args: Any) -> list[Allocation]:
+    def grant(waiting: list[PodAllocation], *args: Any) -> list[PodAllocation]:
         tried.append(len(waiting))
         return grant_resizes(waiting, *args)
 
-    monkeypatch.setattr(fleet, "grant_resizes", grant)
+    monkeypatch.setattr(pod_workers, "grant_resizes", grant)
     bench.api.delete_pod(small)
     await bench.until(lambda: small not in bench.api.objects)
     await bench.until(lambda: all("used: 850," in str(bench.api.status(path)) for path in paths))
@@ -141,7 +141,7 @@ async def test_a_resize_is_granted_after_the_node_has_got_more(bench: Bench) -> 
     housekeeping = asyncio.create_task(bench.agent.fleet.housekeep())
     await settled()
     bench.agent.state.allocatable = {"pods": 110, "cpu": "2"}
-    bench.clock.advance(fleet.HOUSEKEEPING)
+    bench.clock.advance(pod_workers.HOUSEKEEPING)
     await bench.until(lambda: shares(bench, path) == ("2", "2", ""))
     housekeeping.cancel()
 
@@ -167,15 +167,15 @@ def pod(name: str, cpu: str, had: str, **spec: Any) -> Pod:
 
 
 def test_a_new_kubelet_knows_what_was_given() -> None:
-    allocation = Allocation(pod("a", "2", "1"))
+    allocation = PodAllocation(pod("a", "2", "1"))
     assert allocation.is_due
     assert allocation.pod.spec.containers[0].resources.requests == {"cpu": "1"}
-    assert not Allocation(pod("a", "1", "1")).is_due
+    assert not PodAllocation(pod("a", "1", "1")).is_due
 
 
 def test_a_change_before_the_admission_does_not_grant_a_resize() -> None:
     """A new kubelet hears of the pod again before it has asked the runtime about it."""
-    allocation = Allocation(pod("a", "2", "1"))
+    allocation = PodAllocation(pod("a", "2", "1"))
     allocation.update(pod("a", "2", "1", priority=7), admitted=False)
     assert allocation.is_due
     assert allocation.pod.spec.priority == 7
@@ -184,7 +184,7 @@ def test_a_change_before_the_admission_does_not_grant_a_resize() -> None:
 
 def test_a_pod_that_never_ran_may_ask_for_anything_before_its_admission() -> None:
     first, second = (structs.replace(pod("a", cpu, cpu), status={}) for cpu in ("1", "2"))
-    allocation = Allocation(first)
+    allocation = PodAllocation(first)
     allocation.update(second, admitted=False)
     assert not allocation.is_due
     assert allocation.pod.spec.containers[0].resources.requests == {"cpu": "2"}
@@ -205,7 +205,7 @@ def test_the_order_of_resizes() -> None:
         asked.append(pod.metadata.name)
         return PodFailure("OutOfcpu", "no")
 
-    waiting, events = {pod.metadata.name: Allocation(pod) for pod in pods}, RecordedEvents()
+    waiting, events = {pod.metadata.name: PodAllocation(pod) for pod in pods}, RecordedEvents()
     for now, name in enumerate(("early", "late")):
         assert grant_resizes([waiting[name]], give, now, events)
     asked.clear()
@@ -216,8 +216,11 @@ def test_the_order_of_resizes() -> None:
 
 def test_a_resize_may_make_room_for_those_before_it() -> None:
     """The second one gives the CPU back that the first one needs."""
-    first, second = Allocation(pod("first", "2", "1", priority=7)), Allocation(pod("second", "1", "3", priority=0))
-    third = Allocation(pod("third", "3", "1"))
+    first, second = (
+        PodAllocation(pod("first", "2", "1", priority=7)),
+        PodAllocation(pod("second", "1", "3", priority=0)),
+    )
+    third = PodAllocation(pod("third", "3", "1"))
 
     def give(wanted: Pod) -> PodFailure | None:
         needs = {"first": [second], "third": [first]}.get(wanted.metadata.name, [])
@@ -231,5 +234,5 @@ def test_a_resize_may_make_room_for_those_before_it() -> None:
 def test_a_new_kubelet_takes_the_overhead_from_what_a_waiting_pod_has() -> None:
     whole = {"limits": {"memory": "4Gi"}}
     status = {"conditions": [{"type": "PodResizePending"}], "resources": {"limits": {"memory": "2058Mi"}}}
-    allocation = Allocation(make_pod("a", status=status, resources=whole, overhead={"memory": "10Mi"}))
+    allocation = PodAllocation(make_pod("a", status=status, resources=whole, overhead={"memory": "10Mi"}))
     assert allocation.pod.spec.resources == Resources(limits={"memory": "2Gi"})

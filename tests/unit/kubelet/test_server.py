@@ -10,14 +10,14 @@ import pytest
 
 from apimachinery.user import User
 from component_base.clock import SystemClock
-from kubelet.server.front import VERBS, Guard, subresources
 from kubelet.server.logs import KubeletError, LineFilter, LogOptions, log_options, read_log, tail_offset
-from kubelet.server.stats import Sample, Usage, resource_metrics
+from kubelet.server.middleware import VERBS, AuthMiddleware, subresources
+from kubelet.server.stats import StatsSample, Usage, resource_metrics
 from kubelet.server.streams import join
 from kubelet.server.summary import summary
 from serving.byte_streams import Connection
-from serving.delegated import DelegatedAuth, NotAsked, ResourceAttributes
-from serving.health import answer
+from serving.delegated_auth import AuthorizationUnavailableError, DelegatedAuth, ResourceAttributes
+from serving.health import send_response as answer
 
 LINES = [
     b"2026-01-01T00:00:01.5Z stdout F one\n",
@@ -142,7 +142,7 @@ async def test_a_session_is_passed_on_without_credentials() -> None:
 
 def test_use_is_told_by_container_pod_and_node() -> None:
     use = Usage("id", "c", "p", "ns", "uid", 10.0, 2.5, 0.5, 100, 90, 80, 7, 1)
-    sample = Sample(at=20.0, containers=(use,), node=Usage(cpu_seconds=5.0, memory=1000, working_set=1000))
+    sample = StatsSample(at=20.0, containers=(use,), node=Usage(cpu_seconds=5.0, memory=1000, working_set=1000))
     text = resource_metrics(sample)
     assert 'container_cpu_usage_seconds_total{container="c",namespace="ns",pod="p"} 2.5 20000' in text
     assert 'pod_memory_working_set_bytes{namespace="ns",pod="p"} 90.0 20000' in text
@@ -170,7 +170,7 @@ class Silent(Auth):
     """The apiserver does not answer."""
 
     async def authorize(self, user: User, attributes: ResourceAttributes) -> tuple[bool, str]:
-        raise NotAsked
+        raise AuthorizationUnavailableError
 
 
 async def inner(scope: Any, receive: Any, send: Any) -> None:
@@ -192,7 +192,7 @@ async def test_the_guard_asks_who_and_whether_he_may(path: str, token: bytes, co
         told.append(message)
 
     scope = {"type": "http", "method": "GET", "path": path, "headers": [(b"authorization", b"Bearer " + token)]}
-    await Guard(inner, Auth(), "node-1")(scope, None, send)  # type: ignore[arg-type]
+    await AuthMiddleware(inner, Auth(), "node-1")(scope, None, send)  # type: ignore[arg-type]
     assert (told[0]["status"], told[1]["body"].decode()) == (code, text)
 
 
@@ -208,6 +208,6 @@ async def test_nobody_is_called_forbidden_while_the_apiserver_is_silent() -> Non
         "path": "/exec/ns/pod/c",
         "headers": [(b"authorization", b"Bearer jane")],
     }
-    await Guard(inner, Silent(), "node-1")(scope, None, send)  # type: ignore[arg-type]
+    await AuthMiddleware(inner, Silent(), "node-1")(scope, None, send)  # type: ignore[arg-type]
     assert told[0]["status"] == 500
     assert told[1]["body"].startswith(b"Authorization error (user=jane, verb=create, resource=nodes")

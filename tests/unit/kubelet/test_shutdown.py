@@ -17,10 +17,10 @@ from dbus_fast.annotations import DBusBool, DBusInt32, DBusStr, DBusUInt64, DBus
 from dbus_fast.service import ServiceInterface, dbus_method, dbus_property, dbus_signal
 
 from component_base.tasks import spawn
-from kubelet.node.keeper import NodeKeeper
-from kubelet.node.shutdown import NodeShutdown
+from kubelet.node.node_status import NodeStatusManager
+from kubelet.node.shutdown import ShutdownManager
 from kubelet.pod import Pod, from_object
-from kubelet.shutdown_order import turns
+from kubelet.shutdown_order import group_by_priority
 from tests.unit.kubelet.bench import Bench
 from tests.unit.kubelet.test_settings import settings
 
@@ -39,9 +39,11 @@ def test_critical_pods_end_last_and_a_pods_priority_chooses_its_time() -> None:
     own = settings("--shutdown-grace-period-by-pod-priority=1000=5,0=60,100000=10").shutdown_periods
     assert own == ((0, 60), (1000, 5), (100000, 10))
     pods = [pod(one) for one in (None, -5, 0, 999, 1000, 99999, 100000, CRITICAL)]
-    found = [(seconds, [one.metadata.name for one in group]) for seconds, group in turns(own, pods)]
+    found = [(seconds, [one.metadata.name for one in group]) for seconds, group in group_by_priority(own, pods)]
     assert found == [(60, ["None", "-5", "0", "999"]), (5, ["1000", "99999"]), (10, ["100000", "2000000000"])]
-    assert [seconds for seconds, _ in turns(own, pods[4:6])] == [5], "nobody waits for pods that are not there"
+    assert [seconds for seconds, _ in group_by_priority(own, pods[4:6])] == [5], (
+        "nobody waits for pods that are not there"
+    )
 
 
 @pytest.mark.parametrize(
@@ -69,7 +71,7 @@ async def test_a_pod_has_ended_for_the_apiserver_before_the_next_group_ends(benc
     )
     first = bench.pod("a", terminationGracePeriodSeconds=7)
     await bench.until(lambda: bench.phase(first) == bench.phase(last) == "Running")
-    ending = spawn(NodeShutdown(bench.agent).end_pods(), "shutdown")
+    ending = spawn(ShutdownManager(bench.agent).terminate_pods(), "shutdown")
     await bench.until(ending.done, 1)
     assert bench.runtime.stops == [("a-0", 7), ("d-0", 10)]
     status = bench.api.status(first)
@@ -85,11 +87,11 @@ async def test_a_pod_that_is_deleted_while_others_end_does_not_stop_the_wait(ben
         bench.api.pod(name, {"containers": [{"name": name}], "priority": CRITICAL}) for name in ("gone", "dns")
     )
     await bench.until(lambda: {bench.phase(path) for path in (first, gone, last)} == {"Running"})
-    groups = turns(bench.agent.settings.shutdown_periods, bench.agent.fleet.counted())
+    groups = group_by_priority(bench.agent.settings.shutdown_periods, bench.agent.fleet.counted())
     bench.api.delete_pod(gone)
     await bench.until(lambda: len(bench.agent.fleet.workers) == 2)
-    with patch("kubelet.node.shutdown.turns", lambda *_: groups):
-        ending = spawn(NodeShutdown(bench.agent).end_pods(), "shutdown")
+    with patch("kubelet.node.shutdown.group_by_priority", lambda *_: groups):
+        ending = spawn(ShutdownManager(bench.agent).terminate_pods(), "shutdown")
         await bench.until(ending.done, 1)
     await ending
     assert bench.phase(last) == "Failed"
@@ -106,7 +108,7 @@ async def test_a_pod_that_does_not_end_holds_others_up_for_no_longer_than_its_ti
     path = bench.pod("a")
     await bench.until(lambda: bench.phase(path) == "Running")
     began = bench.clock.monotonic()
-    ending = spawn(NodeShutdown(bench.agent).end_pods(), "shutdown")
+    ending = spawn(ShutdownManager(bench.agent).terminate_pods(), "shutdown")
     await bench.until(ending.done)
     assert bench.clock.monotonic() - began == pytest.approx(20, abs=1)
 
@@ -195,8 +197,8 @@ async def test_the_machine_waits_for_the_pods_and_may_change_its_mind(
     periods(bench, (0, 20), (CRITICAL, 10))
     path = bench.pod("a")
     await bench.until(lambda: bench.phase(path) == "Running")
-    running = spawn(NodeShutdown(bench.agent, tmp_path / "logind.conf").run(), "shutdown")
-    keeper = spawn(NodeKeeper(bench.agent, bench.api, lambda: 10250, lambda _: None).run(), "node")
+    running = spawn(ShutdownManager(bench.agent, tmp_path / "logind.conf").run(), "shutdown")
+    keeper = spawn(NodeStatusManager(bench.agent, bench.api, lambda: 10250, lambda _: None).run(), "node")
     await soon(lambda: logind.locks and bench.api.condition_of_node("Ready") == "True")
     assert logind.seconds == 30
     assert not logind.is_free

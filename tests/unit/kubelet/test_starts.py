@@ -8,12 +8,12 @@ from typing import Any
 import pytest
 
 from component_base.rpc import Code
-from kubelet.cri.client import RuntimeFailure
-from kubelet.cri.observe import observe_pod
-from kubelet.observed import PodSeen
+from kubelet.cri.client import CriError
+from kubelet.cri.runtime_status import observe_pod
 from kubelet.pod import Pod
+from kubelet.runtime_state import RuntimePod
 from kubelet.sync import worker
-from kubelet.sync.announce import Unanswered
+from kubelet.sync.network_policy_gate import PolicyTimeoutError
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.unit.kubelet.bench import Bench
 from tests.unit.kubelet.turns import settled
@@ -40,7 +40,7 @@ async def test_a_failed_sandbox_is_tried_again(bench: Bench) -> None:
 async def test_no_container_starts_before_the_pods_policies_hold_and_its_address_is_reported(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    answers: list[bool | Unanswered] = [Unanswered("no answer"), True, False]
+    answers: list[bool | PolicyTimeoutError] = [PolicyTimeoutError("no answer"), True, False]
     reported: list[str] = []
 
     async def announce(pod: Pod, sandbox_id: str, addresses: Sequence[str]) -> bool:
@@ -48,7 +48,7 @@ async def test_no_container_starts_before_the_pods_policies_hold_and_its_address
         assert not any(call.startswith("create") for call in bench.runtime.calls)
         reported.append(bench.api.status(path).get("podIP", ""))
         answer = answers.pop(0)
-        if isinstance(answer, Unanswered):
+        if isinstance(answer, PolicyTimeoutError):
             raise answer
         return answer
 
@@ -172,7 +172,7 @@ async def test_a_pull_names_the_secrets_that_do_not_exist(bench: Bench, error: d
 
 async def test_a_name_that_no_image_can_have_is_told(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
     async def refuse(image: str) -> None:
-        raise RuntimeFailure(Code.INVALID_ARGUMENT, "bad repository name")
+        raise CriError(Code.INVALID_ARGUMENT, "bad repository name")
 
     monkeypatch.setattr(bench.runtime, "image_status", refuse)
     path = bench.pod(containers=[{"name": "a", "image": "Shop:1"}])
@@ -200,9 +200,9 @@ async def test_a_container_whose_start_may_be_under_way_gets_no_second_one(
         if lost and lost.pop():
             if is_started:  # a moment later
                 asyncio.get_running_loop().call_later(0, setattr, made, "state", cri.CONTAINER_RUNNING)
-            raise RuntimeFailure(Code.UNAVAILABLE, "the connection was lost")
+            raise CriError(Code.UNAVAILABLE, "the connection was lost")
         if made.state != cri.CONTAINER_CREATED:
-            raise RuntimeFailure(Code.FAILED_PRECONDITION, "it is in CONTAINER_RUNNING state")
+            raise CriError(Code.FAILED_PRECONDITION, "it is in CONTAINER_RUNNING state")
         await start(container_id)
 
     monkeypatch.setattr(bench.runtime, "start_container", start_container)
@@ -245,9 +245,9 @@ async def test_a_pod_comes_to_rest_after_a_failed_start_that_is_not_repeated(
         if container_id == "a-0":
             if not runs:
                 bench.runtime.made[container_id].state = cri.CONTAINER_EXITED
-            raise RuntimeFailure(Code.UNAVAILABLE, "the connection was lost")
+            raise CriError(Code.UNAVAILABLE, "the connection was lost")
 
-    async def observe(runtime: Any, uid: str) -> PodSeen:
+    async def observe(runtime: Any, uid: str) -> RuntimePod:
         rounds.append(uid)
         return await observe_pod(runtime, uid)
 

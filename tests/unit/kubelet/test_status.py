@@ -3,8 +3,8 @@ from typing import Any
 
 import pytest
 
-from kubelet.observed import PodSeen, Probed, Waiting
 from kubelet.pod import Pod
+from kubelet.runtime_state import ProbeResults, RuntimePod, Waiting
 from kubelet.sync.conditions import StatusInputs
 from kubelet.sync.status import generate_status
 from tests.unit.kubelet.pods import exited, make_pod, running, sandbox, seen
@@ -13,7 +13,7 @@ PROBE: dict[str, Any] = {"tcpSocket": {"port": 80}}
 NOW = 1_700_000_000.0
 
 
-def status(pod: Pod, what: PodSeen, **more: Any) -> dict[str, Any]:
+def status(pod: Pod, what: RuntimePod, **more: Any) -> dict[str, Any]:
     given = StatusInputs(pod=pod, seen=what, now=NOW, qos_class="BestEffort", host_ips=("192.0.2.1",), **more)
     return generate_status(given)
 
@@ -170,9 +170,9 @@ def test_readiness_and_startup_probes_gate_readiness() -> None:
     what = seen(pod, running(pod, "a"))
     first = status(pod, what)["containerStatuses"][0]
     assert (first["started"], first["ready"]) == (False, False)
-    started = status(pod, what, probed=Probed(started=frozenset({"a-0"})))["containerStatuses"][0]
+    started = status(pod, what, probed=ProbeResults(started=frozenset({"a-0"})))["containerStatuses"][0]
     assert (started["started"], started["ready"]) == (True, False)
-    ready = status(pod, what, probed=Probed(started=frozenset({"a-0"}), ready=frozenset({"a-0"})))
+    ready = status(pod, what, probed=ProbeResults(started=frozenset({"a-0"}), ready=frozenset({"a-0"})))
     assert ready["containerStatuses"][0]["ready"] is True
 
 

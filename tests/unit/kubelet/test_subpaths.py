@@ -10,7 +10,7 @@ import pytest
 
 from component_base import mount_table
 from kubelet.volumes import mounts
-from kubelet.volumes.atomic import File, write_atomically
+from kubelet.volumes.atomic_writer import File, write_atomically
 from kubelet.volumes.mounts import bind_subpath, open_subpath
 from kubelet.volumes.payload import VolumeError
 

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from kubelet.containers.facts import ConfigObjects, NodeFacts
+from kubelet.containers.config_inputs import ConfigObjects, NodeProperties
 from kubelet.volumes.payload import volume_payload
 from tests.unit.kubelet.pods import make_pod
 
@@ -39,6 +39,6 @@ def test_a_token_belongs_to_the_only_user_whatever_the_group(
         pod.spec.volumes[0],
         objects=ConfigObjects({}, {}),
         granted={0: {"token": b"text"}},
-        node=NodeFacts("n", ("192.0.2.1",)),
+        node=NodeProperties("n", ("192.0.2.1",)),
     )["token"]
     assert (found.uid, found.mode) == expected

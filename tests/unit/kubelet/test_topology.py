@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from kubelet.devices.topology import Hint, Topology, from_flags, hints_for
+from kubelet.devices.topology import TopologyHint, TopologyManager, from_flags, hints_for
 
 CASES = json.loads(Path(__file__).with_name("topology_cases.json").read_text())
 
@@ -14,8 +14,10 @@ def test_the_best_of_several_hints() -> None:
     assert len(CASES["merge"]) > 30
     for policy, count, rows, resources, nodes, preferred in CASES["merge"]:
         distances = {one: dict(enumerate(row)) for one, row in enumerate(rows)} if rows else None
-        topology = Topology(policy, nodes=2**count - 1, distances=distances)
-        assert topology.merge([[Hint(*one) for one in hints] for hints in resources]) == (nodes, preferred), resources
+        topology = TopologyManager(policy, nodes=2**count - 1, distances=distances)
+        assert topology.merge([[TopologyHint(*one) for one in hints] for hints in resources]) == (nodes, preferred), (
+            resources
+        )
 
 
 def test_where_there_are_enough_devices() -> None:
@@ -27,12 +29,12 @@ def test_where_there_are_enough_devices() -> None:
 
 
 def test_flags_and_the_machine(tmp_path: Path) -> None:
-    assert from_flags("restricted", "pod", {}, tmp_path) == Topology("restricted", by_pod=True)
+    assert from_flags("restricted", "pod", {}, tmp_path) == TopologyManager("restricted", by_pod=True)
     for node, distances in ((0, "10 20"), (8, "20 10")):
         (tmp_path / f"node{node}").mkdir()
         (tmp_path / f"node{node}" / "distance").write_text(distances + "\n")
     closest = from_flags("best-effort", "container", {"prefer-closest-numa-nodes": "true"}, tmp_path)
-    assert closest == Topology("best-effort", nodes=0x101, distances={0: {0: 10, 8: 20}, 8: {0: 20, 8: 10}})
+    assert closest == TopologyManager("best-effort", nodes=0x101, distances={0: {0: 10, 8: 20}, 8: {0: 20, 8: 10}})
     for options in ({"closest": "true"}, {"prefer-closest-numa-nodes": "yes"}, {"max-allowable-numa-nodes": "7"}):
         with pytest.raises(ValueError, match=r"^--topology-manager-policy-options: known are"):
             from_flags("restricted", "pod", options, tmp_path)

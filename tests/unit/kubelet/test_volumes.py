@@ -12,18 +12,18 @@ import httpx
 import pytest
 from msgspec import structs
 
-from kubelet.containers.facts import NodeFacts
-from kubelet.objects import WatchedObjects
+from kubelet.config_object_cache import ConfigObjectCache
+from kubelet.containers.config_inputs import NodeProperties
 from kubelet.pod import HostPath, Pod, TokenSource
 from kubelet.server.summary import volume_stats
-from kubelet.volumes.atomic import File, write_atomically
-from kubelet.volumes.claims import check_host_path
-from kubelet.volumes.csi.mounting import CsiVolumes
-from kubelet.volumes.csi.registry import Drivers, NodeInfo
-from kubelet.volumes.grants import DAY, RETRY, Grants, TokenStore
+from kubelet.volumes.atomic_writer import File, write_atomically
+from kubelet.volumes.csi.mounting import CsiMounter
+from kubelet.volumes.csi.registry import CsiNodeInfoManager, PluginManager
 from kubelet.volumes.payload import VolumeError
-from kubelet.volumes.setup import Mounter, PodVolumes
-from kubelet.volumes.usage import VolumeMeter
+from kubelet.volumes.persistent_volumes import check_host_path
+from kubelet.volumes.projected_credentials import DAY, RETRY, ProjectedCredentials, TokenManager
+from kubelet.volumes.usage import VolumeStatsCollector
+from kubelet.volumes.volume_manager import Mounter, VolumeManager
 from tests.manual_clock import ManualClock
 from tests.unit.kubelet.csi_bench import Recorded
 from tests.unit.kubelet.fake_api import FakeApi, RecordedEvents
@@ -66,20 +66,28 @@ def key(tmp_path: Path) -> Path:
     return file
 
 
-def volumes(tmp_path: Path, data: Path, kind: str = "local", mounter: Mounter | None = None, **spec: Any) -> PodVolumes:
+def volumes(
+    tmp_path: Path, data: Path, kind: str = "local", mounter: Mounter | None = None, **spec: Any
+) -> VolumeManager:
     api, clock = FakeApi(), ManualClock()
     claim = {"metadata": {"name": "c"}, "spec": {"volumeName": "v"}, "status": {"phase": "Bound"}}
     spec = {kind: {"path": str(data)}, "claimRef": {"uid": "uid-c"}, **spec}
     api.put("/api/v1/namespaces/default/persistentvolumeclaims/c", claim)
     api.put("/api/v1/persistentvolumes/v", {"metadata": {"name": "v"}, "spec": spec})
-    objects = WatchedObjects(api, clock, lambda uid: None)
-    facts = NodeFacts("n", ("192.0.2.1",))
-    grants = Grants(api, clock, "n", RecordedEvents(), lambda uid: None)
+    objects = ConfigObjectCache(api, clock, lambda uid: None)
+    facts = NodeProperties("n", ("192.0.2.1",))
+    grants = ProjectedCredentials(api, clock, "n", RecordedEvents(), lambda uid: None)
     root, mounter = tmp_path / "root", mounter or Unmounted()
-    csi = CsiVolumes(
-        root, "n", api, Drivers(root, NodeInfo(api, "n"), clock, lambda: None), mounter, clock, lambda: None
+    csi = CsiMounter(
+        root,
+        "n",
+        api,
+        PluginManager(root, CsiNodeInfoManager(api, "n"), clock, lambda: None),
+        mounter,
+        clock,
+        lambda: None,
     )
-    return PodVolumes(root, api, objects, grants, lambda: facts, mounter, csi)
+    return VolumeManager(root, api, objects, grants, lambda: facts, mounter, csi)
 
 
 def pod(extra: dict[str, dict[str, Any]] | None = None, **security: Any) -> Pod:
@@ -93,20 +101,20 @@ async def test_a_pod_keeps_its_token_while_no_new_one_can_be_had(monkeypatch: py
         raise httpx.ConnectError("connection refused")
 
     api, clock, source = FakeApi(), ManualClock(), TokenSource(path="token")
-    tokens = TokenStore(api, clock)
+    tokens = TokenManager(api, clock)
     assert await tokens.get(pod(), source) == "a-token"
     monkeypatch.setattr(api, "create", refuse)
     clock.advance(2 * DAY)
     assert await tokens.get(pod(), source) == "a-token"
     assert tokens.renew_at(pod().uid) == clock.now() + RETRY, "not again and again"
     with pytest.raises(httpx.ConnectError):
-        await TokenStore(api, clock).get(pod(), source)
+        await TokenManager(api, clock).get(pod(), source)
 
 
 async def test_a_token_from_before_the_clock_was_set_back_is_replaced(monkeypatch: pytest.MonkeyPatch) -> None:
     """The apiserver refuses it until the clock has come to its time again."""
     api, clock, source = FakeApi(), ManualClock(DAY), TokenSource(path="token")
-    tokens = TokenStore(api, clock)
+    tokens = TokenManager(api, clock)
     await tokens.get(pod(), source)
     asked: list[str] = []
 
@@ -264,17 +272,19 @@ async def test_volumes_are_measured_except_the_hosts_own(tmp_path: Path, key: Pa
     owner = make_pod("a", volumes=[{"name": "data", "persistentVolumeClaim": {"claimName": "c"}}, scratch])
     await made.set_up(owner, ())
     (Path(made.prepared(owner.uid)["scratch"]) / "file").write_bytes(bytes(100_000))
-    found = await VolumeMeter(made, made._csi, ManualClock()).look([owner])
+    found = await VolumeStatsCollector(made, made._csi, ManualClock()).look([owner])
     disk = os.statvfs(tmp_path)
     assert {use.capacity for use in found.values()} == {disk.f_blocks * disk.f_frsize}
     assert 100_000 <= found[owner.uid, "scratch"].used < 200_000
     assert found[owner.uid, "scratch"].inodes_used == 2
     ours, theirs = volume_stats(owner, found)
     assert (ours["pvcRef"], "pvcRef" in theirs) == ({"name": "c", "namespace": "default"}, False)
-    assert [*await VolumeMeter(made, made._csi, ManualClock()).look([owner], claims_only=True)] == [(owner.uid, "data")]
+    assert [*await VolumeStatsCollector(made, made._csi, ManualClock()).look([owner], claims_only=True)] == [
+        (owner.uid, "data")
+    ]
     made = volumes(tmp_path, key.parents[1], "hostPath")
     await made.set_up(pod(), ())
-    assert await VolumeMeter(made, made._csi, ManualClock()).look([pod()]) == {}
+    assert await VolumeStatsCollector(made, made._csi, ManualClock()).look([pod()]) == {}
 
 
 async def test_a_folder_in_memory_stays_sticky_also_after_a_reboot(tmp_path: Path, key: Path) -> None:

@@ -7,14 +7,14 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from kubelet.containers.cgroups import CgroupTree
+from kubelet.containers.cgroups import CgroupManager
+from kubelet.devices.device_manager import DeviceAllocation
 from kubelet.devices.plugins import Plugin
-from kubelet.devices.pod_devices import Allocated
-from kubelet.observed import PodSeen
 from kubelet.pod import from_object
+from kubelet.runtime_state import RuntimePod
 from kubelet.sync.admit import PodFailure
-from kubelet.sync.groundwork import Groundwork
-from kubelet.volumes.payload import AttachLimitReached, VolumeError
+from kubelet.sync.pod_setup import PodSetup
+from kubelet.volumes.payload import AttachLimitError, VolumeError
 from tests.unit.kubelet.bench import Bench
 from tests.unit.kubelet.pods import make_pod
 from tests.unit.kubelet.test_volumes import Unmounted
@@ -24,14 +24,14 @@ from tests.unit.kubelet.turns import settled
 def give_device(bench: Bench, uid: str) -> None:
     devices = bench.agent.devices
     devices.plugins.by_resource["x.dev/y"] = Plugin("x.dev/y")
-    devices._allocated[uid, "a", "x.dev/y"] = Allocated(uid, "a", "x.dev/y", {"-1": ["1"]}, b"")
+    devices._allocated[uid, "a", "x.dev/y"] = DeviceAllocation(uid, "a", "x.dev/y", {"-1": ["1"]}, b"")
 
 
 async def test_a_pod_that_can_get_no_volume_here_has_to_run_elsewhere(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def refuse(*_: object) -> None:
-        raise AttachLimitReached("the node is full")
+        raise AttachLimitError("the node is full")
 
     give_device(bench, "uid-web")
     monkeypatch.setattr(bench.agent.volumes, "set_up", refuse)
@@ -54,7 +54,7 @@ async def test_housekeeping_takes_nothing_from_a_pod_that_comes_meanwhile(
         give_device(bench, "uid-web")
         return {"uid-web": cgroup}
 
-    monkeypatch.setattr(CgroupTree, "pods", find)
+    monkeypatch.setattr(CgroupManager, "pods", find)
     await fleet._sweep()
     assert cgroup.exists()
     assert bench.agent.devices.of("uid-web", "a")
@@ -84,16 +84,16 @@ async def test_a_round_that_ends_slowly_may_be_interrupted_again(bench: Bench, m
 async def test_a_full_node_is_no_reason_once_volumes_fail_for_another(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    groundwork, pod = Groundwork(bench.agent), make_pod("a")
-    errors: list[VolumeError] = [AttachLimitReached("the node is full"), VolumeError("not found")]
+    groundwork, pod = PodSetup(bench.agent), make_pod("a")
+    errors: list[VolumeError] = [AttachLimitError("the node is full"), VolumeError("not found")]
 
     async def refuse(*_: object) -> None:
         raise errors.pop(0)
 
     monkeypatch.setattr(bench.agent.volumes, "set_up", refuse)
-    assert not await groundwork.write(pod, PodSeen(pod.uid))
+    assert not await groundwork.write(pod, RuntimePod(pod.uid))
     assert groundwork.refusal is not None
-    assert not await groundwork.write(pod, PodSeen(pod.uid))
+    assert not await groundwork.write(pod, RuntimePod(pod.uid))
     assert groundwork.refusal is None
 
 

@@ -6,7 +6,7 @@ import asyncio
 from typing import Any
 
 from kubeclient.event_series import SeriesRecorder
-from scheduler.binding import Cluster
+from scheduler.binding import SchedulerClient
 from scheduler.devices.extended import ExtendedClaim
 from scheduler.devices.state import Reservation
 from scheduler.views import Meta, Pod
@@ -30,7 +30,7 @@ async def test_equal_events_are_a_series_about_one_pod() -> None:
         return event
 
     for number in range(3):
-        Cluster(api.client(), recorders).event(pod, "Warning", "FailedScheduling", f"no node {number}")
+        SchedulerClient(api.client(), recorders).event(pod, "Warning", "FailedScheduling", f"no node {number}")
     event = await after(1)
     assert (event["message"], event["action"], event["series"]["count"]) == ("no node 0", "Scheduling", 2)
     assert event["reportingInstance"].startswith("default-scheduler-")
@@ -47,7 +47,7 @@ async def test_an_unschedulable_pods_condition_says_for_which_spec_it_is() -> No
     api.put("/api/v1/namespaces/x/pods/web", {"metadata": {"name": "web", "namespace": "x", "uid": "u"}})
     recorders = {"default-scheduler": SeriesRecorder(api.client(), "default-scheduler", ManualClock())}
     pod = Pod(Meta("web", "x", uid="u", generation=3))
-    await Cluster(api.client(), recorders).mark_unschedulable(pod, "no room", 0.0)
+    await SchedulerClient(api.client(), recorders).mark_unschedulable(pod, "no room", 0.0)
     (condition,) = api.objects["/api/v1/namespaces/x/pods/web"]["status"]["conditions"]
     assert (condition["reason"], condition["observedGeneration"]) == ("Unschedulable", 3)
 
@@ -57,6 +57,6 @@ async def test_a_pod_names_the_claim_for_its_extended_resources_last() -> None:
     api, pod = MemoryApi(), Pod(Meta("web", "x", uid="u"))
     api.put("/api/v1/namespaces/x/pods/web", {"metadata": {"name": "web", "namespace": "x", "uid": "u"}})
     made = ExtendedClaim({"metadata": {"name": "made", "namespace": "x", "uid": "c"}}, [])
-    await Cluster(api.client(), {}).reserve_devices([Reservation(made.claim, {"devices": {}}, made)], pod, 0.0)
+    await SchedulerClient(api.client(), {}).reserve_devices([Reservation(made.claim, {"devices": {}}, made)], pod, 0.0)
     claim = "/apis/resource.k8s.io/v1/namespaces/x/resourceclaims/made/status"
     assert api.log[-2:] == [f"PATCH {claim}", "PATCH /api/v1/namespaces/x/pods/web/status"]

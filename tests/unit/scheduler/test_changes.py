@@ -9,10 +9,10 @@ import pytest
 from msgspec.structs import replace
 
 from apimachinery.errors import service_unavailable
-from kubeclient.agreements.volumes import CLAIMS, CLASSES, Claim, StorageClass
+from kubeclient.contracts.volumes import CLAIMS, CLASSES, PersistentVolumeClaim, StorageClass
 from kubeclient.rest import WatchEvent
 from kubeclient.views import Namespace
-from scheduler.extenders import Opinion
+from scheduler.extenders import ExtenderResult
 from scheduler.preemption import Preemption
 from scheduler.views import Node, PodStatus
 from tests.unit.scheduler.test_devices import Lab
@@ -112,7 +112,7 @@ async def test_a_pod_does_not_wait_for_the_volumes_or_devices_of_a_deleted_node(
     if plugin == "VolumeBinding":
         world.show(CLASSES, StorageClass, SLOW)
         named = {"name": "data", "namespace": "default", "uid": "u"}
-        world.show(CLAIMS, Claim, {"metadata": named, "spec": {"storageClassName": "slow"}})
+        world.show(CLAIMS, PersistentVolumeClaim, {"metadata": named, "spec": {"storageClassName": "slow"}})
         await lab.pod("p", volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}])
     else:
         lab.offer("c", [{"name": "d", "bindingConditions": ["x.dev/on"], "bindingFailureConditions": ["x.dev/off"]}])
@@ -132,7 +132,7 @@ async def test_a_node_may_be_deleted_while_an_extender_is_asked_about_victims(
         world.service.on_node(make_node("b"), None)
         return []
 
-    opinion = Opinion({"b": ""}, {})
+    opinion = ExtenderResult({"b": ""}, {})
     extenders = AsyncMock(concern=lambda pod: True, displace=displace, **{"judge.return_value": (opinion, opinion)})
     monkeypatch.setattr(world.service, "_extenders", extenders)
     world.add_nodes("a", "b", cpu="1")

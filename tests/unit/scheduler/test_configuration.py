@@ -10,8 +10,8 @@ from component_base.rng import seeded
 from kubeclient.views import LabelSelector
 from scheduler.__main__ import flags
 from scheduler.cache import Cache
-from scheduler.framework.cycle import Alike, decide
-from scheduler.framework.profile import Choice, Profile
+from scheduler.framework.cycle import EquivalenceCache, decide
+from scheduler.framework.profile import Profile, ProfileConfig
 from scheduler.plugins.volume_binding import VolumeBinding
 from scheduler.pod_info import PodInfo
 from tests.unit.scheduler.worlds import MemoryStorage, NoDevices, make_node, make_pod
@@ -25,27 +25,27 @@ def file(tmp_path: Path) -> Path:
     return tmp_path / "scheduler.yaml"
 
 
-def choices(file: Path, text: str) -> dict[str, Choice]:
+def choices(file: Path, text: str) -> dict[str, ProfileConfig]:
     file.write_text(HEAD + text)
-    found: dict[str, Choice] = flags().parse_or_raise([f"--config={file}"])["config"].content[0]
+    found: dict[str, ProfileConfig] = flags().parse_or_raise([f"--config={file}"])["config"].content[0]
     return found
 
 
-def only(file: Path, plugins: str = "{}", arguments: str = "[]") -> Choice:
+def only(file: Path, plugins: str = "{}", arguments: str = "[]") -> ProfileConfig:
     return choices(file, f"profiles: [{{plugins: {plugins}, pluginConfig: {arguments}}}]")["default-scheduler"]
 
 
-def profile(cache: Cache, choice: Choice) -> Profile:
+def profile(cache: Cache, choice: ProfileConfig) -> Profile:
     storage = MemoryStorage()
     others = VolumeBinding(storage), storage, NoDevices(), lambda pod: LabelSelector({"app": "web"})
     return Profile(cache, lambda namespace: {}, *others, choice)
 
 
-def placed(choice: Choice, cache: Cache, *pods: Any) -> list[str | None]:
+def placed(choice: ProfileConfig, cache: Cache, *pods: Any) -> list[str | None]:
     chosen, alike, rng = profile(cache, choice), None, seeded(3)
     found = []
     for pod in map(PodInfo, pods):
-        alike = alike or Alike(cache.table, chosen)
+        alike = alike or EquivalenceCache(cache.table, chosen)
         decision = decide(pod, cache.table, chosen, rng, alike=alike)
         found.append(decision.node)
         if decision.node:
@@ -66,7 +66,7 @@ def fit(arguments: str) -> str:
 
 @pytest.mark.parametrize("text", ["", "profiles: []"])
 def test_a_file_without_profiles_changes_nothing(file: Path, text: str) -> None:
-    said, usual = (profile(nodes(), choice) for choice in (choices(file, text)["default-scheduler"], Choice()))
+    said, usual = (profile(nodes(), choice) for choice in (choices(file, text)["default-scheduler"], ProfileConfig()))
     assert [one.name for one in said.filters] == [one.name for one in usual.filters]
     assert [(one.name, weight) for one, weight in said.scores] == [(one.name, weight) for one, weight in usual.scores]
 

@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from apimachinery.errors import StatusError
-from kubeclient.agreements.devices import (
+from kubeclient.contracts.devices import (
     CLAIMS,
     DEVICE_CLASSES,
     SLICES,
@@ -17,9 +17,9 @@ from kubeclient.agreements.devices import (
     ResourceSlice,
 )
 from kubeclient.rest import WatchEvent
+from scheduler.devices.allocator import MAX_TRIES, Allocator
 from scheduler.devices.extended import extended_claim
 from scheduler.devices.pools import Pool
-from scheduler.devices.search import MAX_TRIES, Search
 from scheduler.devices.state import DeviceState
 from scheduler.plugins import dynamic_resources
 from tests.unit.scheduler.test_service import World, world
@@ -196,13 +196,13 @@ async def test_a_claim_with_many_combinations_holds_others_up_only_once(
     lab: Lab, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     tried = itertools.count()
-    take = Search._take
+    take = Allocator._take
 
     def counted(*arguments: Any) -> bool:
         next(tried)
         return take(*arguments)
 
-    monkeypatch.setattr(Search, "_take", counted)
+    monkeypatch.setattr(Allocator, "_take", counted)
     nodes = [f"n{number}" for number in range(5)]
     lab.world.add_nodes(*nodes)
     for node in nodes:

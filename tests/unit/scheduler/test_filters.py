@@ -6,9 +6,9 @@ import pytest
 
 from component_base.rng import seeded
 from kinds.podspec.node_matching import tolerates
-from kubeclient.agreements import node_features
+from kubeclient.contracts import node_features
 from scheduler.cache import Cache
-from scheduler.framework.cycle import Alike, SchedulingDecision, decide
+from scheduler.framework.cycle import EquivalenceCache, SchedulingDecision, decide
 from scheduler.framework.profile import Profile
 from scheduler.plugins import taints
 from scheduler.plugins.volume_binding import VolumeBinding
@@ -26,7 +26,7 @@ def where(
         cache.set_pod(PodInfo(other))
     storage = storage or MemoryStorage()
     profile = Profile(cache, lambda namespace: {}, VolumeBinding(storage), storage, NoDevices())
-    return decide(PodInfo(pod), cache.table, profile, seeded(3), alike=Alike(cache.table, profile))
+    return decide(PodInfo(pod), cache.table, profile, seeded(3), alike=EquivalenceCache(cache.table, profile))
 
 
 NO_SCHEDULE = {"key": "dedicated", "value": "db", "effect": "NoSchedule"}

@@ -8,13 +8,22 @@ from typing import Any
 import msgspec
 import pytest
 
-from kubeclient.agreements.devices import CLAIMS, SLICES, ResourceClaim, ResourceSlice
-from kubeclient.agreements.volumes import ATTACHMENTS, CSI_NODES, VOLUMES, Attachment, Claim, ClaimSpec, CsiNode, Volume
-from kubeclient.informer import Informers
+from kubeclient.contracts.devices import CLAIMS, SLICES, ResourceClaim, ResourceSlice
+from kubeclient.contracts.volumes import (
+    ATTACHMENTS,
+    CSI_NODES,
+    VOLUMES,
+    ClaimSpec,
+    CsiNode,
+    PersistentVolume,
+    PersistentVolumeClaim,
+    VolumeAttachment,
+)
+from kubeclient.informer import InformerFactory
 from kubeclient.rest import WatchEvent
 from kubeclient.views import Meta
 from scheduler.devices.state import DeviceState, Reservation
-from scheduler.storage import Storage
+from scheduler.storage import StorageCache
 from tests.manual_clock import ManualClock
 from tests.unit.kubeclient.memory_api import MemoryApi
 
@@ -22,23 +31,23 @@ NODES = ("a", "b", "c")
 VIEWS: dict[str, type[Any]] = {
     CLAIMS: ResourceClaim,
     SLICES: ResourceSlice,
-    VOLUMES: Volume,
-    ATTACHMENTS: Attachment,
+    VOLUMES: PersistentVolume,
+    ATTACHMENTS: VolumeAttachment,
     CSI_NODES: CsiNode,
 }
 
 
 class Followed:
     def __init__(self) -> None:
-        self.informers = Informers(MemoryApi().client(), ManualClock())
+        self.informers = InformerFactory(MemoryApi().client(), ManualClock())
         self.devices = DeviceState(self.informers)
-        self.storage = Storage(self.informers)
+        self.storage = StorageCache(self.informers)
 
     def show(self, type: str, path: str, body: dict[str, Any]) -> None:
         self.informers.of(path, VIEWS[path]).apply(WatchEvent(type, msgspec.json.encode(body)))
 
     def offered(self, claim: str, kind: str) -> list[str]:
-        wanted = Claim(Meta(name=claim, namespace="default"), ClaimSpec(storageClassName=kind))
+        wanted = PersistentVolumeClaim(Meta(name=claim, namespace="default"), ClaimSpec(storageClassName=kind))
         return sorted(volume.metadata.name for volume in self.storage.volumes_for(wanted))
 
     def known(self) -> list[object]:

@@ -8,25 +8,25 @@ from unittest.mock import AsyncMock
 import msgspec
 import pytest
 
-from kubeclient.agreements.devices import DEVICE_CLASSES, DeviceClass
-from kubeclient.agreements.volumes import (
+from kubeclient.contracts.devices import DEVICE_CLASSES, DeviceClass
+from kubeclient.contracts.volumes import (
     CAPACITIES,
     CLAIMS,
     CLASSES,
     CSI_DRIVERS,
     VOLUMES,
-    Claim,
     CsiDriver,
+    PersistentVolume,
+    PersistentVolumeClaim,
     StorageCapacity,
     StorageClass,
-    Volume,
 )
 from scheduler import preemption, service
-from scheduler.plugins.pods_near import InterPodAffinity
+from scheduler.plugins.inter_pod_affinity import InterPodAffinity
 from scheduler.plugins.volume_binding import NO_PROVISIONER, VolumeBinding
 from scheduler.pod_info import PodInfo
-from scheduler.queue import QueuePlace, SchedulingQueue
-from scheduler.storage import Binding, Storage
+from scheduler.queue import QueueState, SchedulingQueue
+from scheduler.storage import ClaimBinding, StorageCache
 from scheduler.views import Pod
 from tests.steps import lines_run
 from tests.unit.scheduler.test_devices import Lab, cel, exactly
@@ -46,14 +46,16 @@ def cluster(nodes: int, provisioner: str = NO_PROVISIONER) -> World:
 def claimed(world: World, name: str) -> Pod:
     """Shows a claim, and returns a pod with it."""
     world.show(
-        CLAIMS, Claim, {"metadata": {"name": name, "namespace": "default"}, "spec": {"storageClassName": "late"}}
+        CLAIMS,
+        PersistentVolumeClaim,
+        {"metadata": {"name": name, "namespace": "default"}, "spec": {"storageClassName": "late"}},
     )
     return make_pod(name, volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": name}}])
 
 
 def add_volume(world: World, name: str, *terms: Any, **spec: Any) -> None:
     spec |= {"storageClassName": "late", "nodeAffinity": {"required": {"nodeSelectorTerms": terms}} if terms else None}
-    world.show(VOLUMES, Volume, {"metadata": {"name": name}, "spec": spec, "status": {"phase": "Available"}})
+    world.show(VOLUMES, PersistentVolume, {"metadata": {"name": name}, "spec": spec, "status": {"phase": "Available"}})
 
 
 def on(*nodes: str, operator: str = "In") -> Any:
@@ -66,7 +68,7 @@ def test_a_volume_on_each_node_costs_in_proportion_and_a_new_one_nothing_more(pr
         world = cluster(nodes, provisioner)
         for number in range(nodes if provisioner == NO_PROVISIONER else 0):
             add_volume(world, f"v{number}", on(f"n{number}"))
-        plugin, pod = VolumeBinding(Storage(world.informers)), PodInfo(claimed(world, "data"))
+        plugin, pod = VolumeBinding(StorageCache(world.informers)), PodInfo(claimed(world, "data"))
         return lines_run(lambda: plugin.filter(pod, world.service.cache.table))
 
     assert cost(80) < most * cost(20)
@@ -85,7 +87,7 @@ def test_a_volume_on_each_node_costs_in_proportion_and_a_new_one_nothing_more(pr
 def test_a_free_volume_is_found_on_each_node_that_reaches_it(terms: list[Any], reached: str) -> None:
     world = cluster(3)
     add_volume(world, "v", *terms)
-    plugin, pod = VolumeBinding(Storage(world.informers)), PodInfo(claimed(world, "data"))
+    plugin, pod = VolumeBinding(StorageCache(world.informers)), PodInfo(claimed(world, "data"))
     assert "".join(one for one in "012" if plugin.bindings(pod, world.service.cache.table, f"n{one}")) == reached
 
 
@@ -99,7 +101,7 @@ async def test_a_claim_or_a_reserved_volume_wakes_its_own_pods_and_a_free_volume
 
     def asleep() -> str:
         return "".join(
-            uid[-1] for uid, one in world.service.queue.waiting.items() if one.place is QueuePlace.UNSCHEDULABLE
+            uid[-1] for uid, one in world.service.queue.waiting.items() if one.place is QueueState.UNSCHEDULABLE
         )
 
     claimed(world, "a")
@@ -112,12 +114,12 @@ async def test_a_claim_or_a_reserved_volume_wakes_its_own_pods_and_a_free_volume
 
 async def test_pods_that_wait_for_a_provisioner_look_only_at_their_own_claims() -> None:
     world = cluster(1)
-    storage = Storage(world.informers)
+    storage = StorageCache(world.informers)
     for number in range(100):
         claimed(world, f"c{number}")
     alone = lines_run(lambda: claimed(world, "c0"))
     waits = [
-        asyncio.create_task(storage.until_bound([Binding(one, None)], "n0", 60)) for one in storage.claims.values()
+        asyncio.create_task(storage.until_bound([ClaimBinding(one, None)], "n0", 60)) for one in storage.claims.values()
     ]
     await world.settle()
     assert lines_run(lambda: claimed(world, "c0")) < alone + 100
@@ -145,7 +147,7 @@ def test_the_anti_affinity_of_other_applications_costs_nothing(form: str) -> Non
 
 
 def decision_cost(world: World) -> int:
-    plugin, pod = VolumeBinding(Storage(world.informers)), PodInfo(claimed(world, "data"))
+    plugin, pod = VolumeBinding(StorageCache(world.informers)), PodInfo(claimed(world, "data"))
     table = world.service.cache.table
     return lines_run(lambda: plugin.score(pod, table, plugin.filter(pod, table).passing(table)))
 
@@ -177,7 +179,7 @@ def test_the_volume_of_an_earlier_claim_of_the_same_name_does_not_hide_the_free_
     world = cluster(1)
     add_volume(world, "retained", claimRef={"namespace": "default", "name": "data", "uid": "earlier"})
     add_volume(world, "free")
-    plugin, pod = VolumeBinding(Storage(world.informers)), PodInfo(claimed(world, "data"))
+    plugin, pod = VolumeBinding(StorageCache(world.informers)), PodInfo(claimed(world, "data"))
     chosen = plugin.bindings(pod, world.service.cache.table, "n0")
     assert [one.volume.metadata.name for one in chosen if one.volume] == ["free"]
 
@@ -235,7 +237,7 @@ def test_a_resized_pod_takes_along_all_that_it_counted() -> None:
 
 def test_a_further_requirement_of_a_local_volume_counts() -> None:
     world = cluster(2)
-    plugin, table = VolumeBinding(Storage(world.informers)), world.service.cache.table
+    plugin, table = VolumeBinding(StorageCache(world.informers)), world.service.cache.table
     for node in table.rows:
         both = on(node)["matchExpressions"] + on("n0", operator="NotIn")["matchExpressions"]
         add_volume(world, node, {"matchExpressions": both})
@@ -290,7 +292,7 @@ def test_an_event_costs_nothing_for_pods_in_flight_and_is_not_lost_on_them() -> 
         queue.pop(0.0)
     assert lines_run(lambda: queue.move(0.0)) < 20
     queue.failed("uid-p0", frozenset({"NodePorts"}), 0.0)
-    assert queue.waiting["uid-p0"].place is QueuePlace.BACKOFF
+    assert queue.waiting["uid-p0"].place is QueueState.BACKOFF
 
 
 def holding(node: str, device: str, **more: Any) -> dict[str, Any]:

@@ -8,8 +8,8 @@ from msgspec.structs import replace
 
 from scheduler import preemption
 from scheduler.framework.cycle import feasible
-from scheduler.framework.profile import Choice
-from scheduler.queue import QueuePlace
+from scheduler.framework.profile import ProfileConfig
+from scheduler.queue import QueueState
 from scheduler.views import Pod
 from tests.steps import lines_run
 from tests.unit.scheduler.test_growth import HOST, cluster, refused, shown
@@ -60,7 +60,7 @@ async def test_any_pod_may_leave_the_room_with_which_preemption_for_a_port_is_of
 
 async def test_the_default_constraints_of_a_profile_count() -> None:
     defaults = {"defaultingType": "List", "defaultConstraints": [SPREAD]}
-    world = World(**{"default-scheduler": Choice(arguments={"PodTopologySpread": defaults})})
+    world = World(**{"default-scheduler": ProfileConfig(arguments={"PodTopologySpread": defaults})})
     world.add_nodes("n0")
     service = {"metadata": {"name": "a", "namespace": "default"}, "spec": {"selector": {"app": "a"}}}
     world.show("/api/v1/services", object, service)
@@ -101,7 +101,7 @@ async def test_no_pod_sleeps_that_fits_or_could_preempt() -> None:
         waiting, profile = service.queue.waiting["uid-new"], service._profiles["default-scheduler"]
         for old, new in rng.sample(changes, 4):
             service.on_pod(old, new)
-            if waiting.place is QueuePlace.UNSCHEDULABLE:
+            if waiting.place is QueueState.UNSCHEDULABLE:
                 assert not feasible(waiting.pod, cache.table, profile.filters).any(), turn
                 if new is None:
                     assert not preemption.find(waiting.pod, cache, profile, lambda namespace: ())[0], turn

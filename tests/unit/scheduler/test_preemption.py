@@ -8,8 +8,8 @@ import pytest
 from kubeclient.views import LabelSelector
 from scheduler import preemption
 from scheduler.cache import Cache
-from scheduler.columns import NodeTable
-from scheduler.framework.profile import Choice, Profile
+from scheduler.framework.profile import Profile, ProfileConfig
+from scheduler.node_table import NodeTable
 from scheduler.plugins import FilterResult
 from scheduler.plugins.volume_binding import VolumeBinding
 from scheduler.pod_info import PodInfo
@@ -71,7 +71,7 @@ def test_a_pod_waits_only_for_those_that_make_room_for_it(reason: str, cordoned:
     profile = Profile(cache, lambda namespace: {}, VolumeBinding(storage), storage, NoDevices())
     high = make_pod("high", priority=10)
     high = msgspec.structs.replace(high, status=PodStatus(nominatedNodeName="a"))
-    assert bool(preemption.hindrance(PodInfo(high), cache, profile)) == waits
+    assert bool(preemption.ineligibility_reason(PodInfo(high), cache, profile)) == waits
 
 
 def test_pods_go_whose_budget_allows_it() -> None:
@@ -114,7 +114,7 @@ def test_a_resource_that_is_left_to_an_extender_keeps_no_pod_from_preempting() -
     cache, storage = Cache(), MemoryStorage()
     cache.set_node(make_node("a", cpu="1"))
     cache.set_pod(PodInfo(placed("a", 1)))
-    choice = Choice(arguments={"NodeResourcesFit": {"ignoredResources": ["x.dev/licence"]}})
+    choice = ProfileConfig(arguments={"NodeResourcesFit": {"ignoredResources": ["x.dev/licence"]}})
     profile = Profile(cache, lambda namespace: {}, VolumeBinding(storage), storage, NoDevices(), choice=choice)
     asked = [{"name": "c", "resources": {"requests": {"cpu": "1", "x.dev/licence": "1"}}}]
     found, said = preemption.find(PodInfo(make_pod("new", priority=10, containers=asked)), cache, profile, lambda _: ())

@@ -28,7 +28,7 @@ def test_overhead_comes_on_top() -> None:
 def test_a_container_without_requests_weighs_in_scores_only() -> None:
     pod = make_pod("p", initContainers=[{"name": "i", "resources": {"requests": {"cpu": "50m"}}}])
     assert requests.of_pod(pod) == {"cpu": 50}
-    assert PodInfo(pod).weighed == {"cpu": 100, "memory": requests.UNNAMED["memory"]}
+    assert PodInfo(pod).weighed == {"cpu": 100, "memory": requests.DEFAULT_REQUESTS["memory"]}
 
 
 def test_amounts_beyond_64_bits_are_limited() -> None:
@@ -38,7 +38,7 @@ def test_amounts_beyond_64_bits_are_limited() -> None:
         cache.set_node(make_node(f"n{number}"))
     for number, memory in enumerate(("9223372036854775807", "9E", "1e300")):
         cache.set_pod(PodInfo(make_pod(f"p{number}", cpu="9e18", memory=memory, node="n1")))
-    assert cache.table.requested["memory"][cache.table.rows["n1"]] == 3 * requests.MOST
+    assert cache.table.requested["memory"][cache.table.rows["n1"]] == 3 * requests.MAX_AMOUNT
     for number in range(3):
         cache.remove_pod(f"uid-p{number}")
     assert not cache.table.requested["memory"].any()

@@ -9,18 +9,26 @@ import pytest
 
 from apimachinery.errors import not_found, service_unavailable
 from component_base.rng import seeded
-from kubeclient.agreements import node_features
-from kubeclient.agreements.volumes import BIND_COMPLETED, CLAIMS, CLASSES, VOLUMES, Claim, StorageClass, Volume
-from kubeclient.informer import Informers
+from kubeclient.contracts import node_features
+from kubeclient.contracts.volumes import (
+    BIND_COMPLETED,
+    CLAIMS,
+    CLASSES,
+    VOLUMES,
+    PersistentVolume,
+    PersistentVolumeClaim,
+    StorageClass,
+)
+from kubeclient.informer import InformerFactory
 from kubeclient.rest import WatchEvent
+from scheduler.background_writes import PreemptionExecutor
 from scheduler.cache import Nomination
-from scheduler.default_selectors import Selecting
+from scheduler.default_selectors import SelectorOwner
 from scheduler.framework.cycle import decide
-from scheduler.framework.profile import Choice
+from scheduler.framework.profile import ProfileConfig
 from scheduler.pod_info import PodInfo
 from scheduler.preemption import Preemption
 from scheduler.queue import SchedulingQueue
-from scheduler.reports import Evictions
 from scheduler.service import MAX_WRITING, SLI_SECONDS, SchedulerService
 from scheduler.views import Owner, Pod, PodStatus
 from tests.manual_clock import ManualClock
@@ -29,10 +37,10 @@ from tests.unit.scheduler.worlds import RecordingCluster, make_node, make_pod
 
 
 class World:
-    def __init__(self, **choices: Choice) -> None:
+    def __init__(self, **choices: ProfileConfig) -> None:
         self.clock = ManualClock(1000.0)
         self.cluster = RecordingCluster()
-        self.informers = Informers(MemoryApi().client(), self.clock)
+        self.informers = InformerFactory(MemoryApi().client(), self.clock)
         self.service = SchedulerService(self.informers, self.cluster, self.clock, seeded(7), choices)
 
     def add_nodes(self, *names: str, **more: str) -> None:
@@ -81,7 +89,7 @@ async def test_pods_spread_over_the_nodes_with_most_room(world: World) -> None:
 
 
 async def test_one_process_serves_several_schedulers() -> None:
-    world = World(a=Choice(), b=Choice(filters=[], preempts=False))
+    world = World(a=ProfileConfig(), b=ProfileConfig(filters=[], preempts=False))
     world.add_nodes("n", cpu="1")
     for name in "abc":
         world.service.on_pod(None, make_pod(name, cpu="2", schedulerName=name))
@@ -193,14 +201,14 @@ async def test_a_change_of_a_pod_during_its_failing_binding_counts_afterwards(wo
     world.show(CLASSES, StorageClass, SLOW)
     world.add_nodes("a")
     claim = {"metadata": {"name": "data", "namespace": "default", "uid": "u"}, "spec": {"storageClassName": "slow"}}
-    world.show(CLAIMS, Claim, claim)
+    world.show(CLAIMS, PersistentVolumeClaim, claim)
     volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]
     before = make_pod("p", volumes=volumes)
     world.service.on_pod(None, before)
     await world.settle()
     world.service.on_pod(before, make_pod("p", volumes=volumes, tolerations=[{"operator": "Exists"}]))
     world.service.on_node(make_node("a"), make_node("a", taints=[{"key": "k", "effect": "NoSchedule"}]))
-    world.show(CLAIMS, Claim, {**claim, "metadata": {**claim["metadata"], "uid": "made anew"}})
+    world.show(CLAIMS, PersistentVolumeClaim, {**claim, "metadata": {**claim["metadata"], "uid": "made anew"}})
     await world.settle(2.0)
     assert world.cluster.volumes == [("data", "", "a")] * 2, world.cluster.conditions
 
@@ -233,7 +241,7 @@ async def test_pods_that_share_a_new_claim_go_where_its_volume_is(world: World) 
     world.show(CLASSES, StorageClass, SLOW)
     world.add_nodes("a", "b")
     named = {"name": "data", "namespace": "default", "uid": "u"}
-    world.show(CLAIMS, Claim, {"metadata": named, "spec": {"storageClassName": "slow"}})
+    world.show(CLAIMS, PersistentVolumeClaim, {"metadata": named, "spec": {"storageClassName": "slow"}})
     volume = {"name": "data", "persistentVolumeClaim": {"claimName": "data"}}
     for number in range(4):
         world.service.on_pod(None, make_pod(f"p{number}", cpu="1", volumes=[volume]))
@@ -243,12 +251,12 @@ async def test_pods_that_share_a_new_claim_go_where_its_volume_is(world: World) 
     other = "b" if chosen == "a" else "a"
     term = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": [other]}]}
     affinity = {"required": {"nodeSelectorTerms": [term]}}
-    world.show(VOLUMES, Volume, {"metadata": {"name": "disk"}, "spec": {"nodeAffinity": affinity}})
+    world.show(VOLUMES, PersistentVolume, {"metadata": {"name": "disk"}, "spec": {"nodeAffinity": affinity}})
     bound = {
         "metadata": {**named, "annotations": {BIND_COMPLETED: "yes"}},
         "spec": {"storageClassName": "slow", "volumeName": "disk"},
     }
-    world.show(CLAIMS, Claim, bound)
+    world.show(CLAIMS, PersistentVolumeClaim, bound)
     await world.settle()
     assert not world.cluster.bound, "the provisioner has chosen the other node"
     assert set(world.cluster.nominated.values()) == {""}
@@ -261,7 +269,7 @@ async def test_a_claim_whose_volume_was_given_up_is_free_for_other_pods(world: W
     world.show(CLASSES, StorageClass, SLOW)
     world.add_nodes("a", "b")
     claim = {"metadata": {"name": "data", "namespace": "default", "uid": "u"}, "spec": {"storageClassName": "slow"}}
-    world.show(CLAIMS, Claim, claim)
+    world.show(CLAIMS, PersistentVolumeClaim, claim)
     volume = {"name": "data", "persistentVolumeClaim": {"claimName": "data"}}
     first, second = (
         make_pod(f"on-{node}", volumes=[volume], nodeSelector={"kubernetes.io/hostname": node}) for node in ("a", "b")
@@ -271,7 +279,7 @@ async def test_a_claim_whose_volume_was_given_up_is_free_for_other_pods(world: W
     await world.settle(1.0)
     assert world.cluster.volumes == [("data", "", "a")]
     world.service.on_pod(first, None)
-    world.show(CLAIMS, Claim, {**claim, "metadata": {**claim["metadata"], "uid": "made anew"}})
+    world.show(CLAIMS, PersistentVolumeClaim, {**claim, "metadata": {**claim["metadata"], "uid": "made anew"}})
     early = world.service.queue.pop(world.clock.monotonic())
     assert early is not None
     await world.service.schedule(early)  # as a busy scheduler may, before the first pod's binding has ended
@@ -284,13 +292,15 @@ async def test_a_pod_whose_reserved_volume_is_deleted_gets_another(world: World,
     world.show(CLASSES, StorageClass, {**SLOW, "provisioner": "kubernetes.io/no-provisioner"})
     world.add_nodes("a")
     spec = {"storageClassName": "slow"}
-    world.show(CLAIMS, Claim, {"metadata": {"name": "data", "namespace": "default", "uid": "u"}, "spec": spec})
+    world.show(
+        CLAIMS, PersistentVolumeClaim, {"metadata": {"name": "data", "namespace": "default", "uid": "u"}, "spec": spec}
+    )
     first = {"metadata": {"name": "1", "uid": "old"}, "spec": spec, "status": {"phase": "Available"}}
-    world.show(VOLUMES, Volume, first)
+    world.show(VOLUMES, PersistentVolume, first)
     world.service.on_pod(None, make_pod("p", volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]))
     await world.settle()
-    world.informers.of(VOLUMES, Volume).apply(WatchEvent("DELETED", msgspec.json.encode(first)))
-    world.show(VOLUMES, Volume, {**first, "metadata": {"name": next_name, "uid": "new"}})
+    world.informers.of(VOLUMES, PersistentVolume).apply(WatchEvent("DELETED", msgspec.json.encode(first)))
+    world.show(VOLUMES, PersistentVolume, {**first, "metadata": {"name": next_name, "uid": "new"}})
     await world.settle(2.0)
     assert world.cluster.volumes == [("data", "1", "a"), ("data", next_name, "a")]
 
@@ -300,14 +310,14 @@ async def test_a_slow_provisioner_only_keeps_the_pods_waiting_that_need_it(world
     world.add_nodes("a")
     claims = [{"name": f"c{n}", "namespace": "default", "uid": f"uid-{n}"} for n in range(MAX_WRITING)]
     for meta in claims:
-        world.show(CLAIMS, Claim, {"metadata": meta, "spec": {"storageClassName": "slow"}})
+        world.show(CLAIMS, PersistentVolumeClaim, {"metadata": meta, "spec": {"storageClassName": "slow"}})
         volume = {"name": "data", "persistentVolumeClaim": {"claimName": meta["name"]}}
         world.service.on_pod(None, make_pod(f"with-{meta['name']}", volumes=[volume]))
     world.service.on_pod(None, make_pod("without"))
     await world.settle()
     assert world.cluster.bound == {"without": "a"}
     for meta in claims:
-        world.show(CLAIMS, Claim, {"metadata": {**meta, "annotations": {BIND_COMPLETED: "yes"}}})
+        world.show(CLAIMS, PersistentVolumeClaim, {"metadata": {**meta, "annotations": {BIND_COMPLETED: "yes"}}})
     await world.settle()
     assert len(world.cluster.bound) == MAX_WRITING + 1
 
@@ -332,7 +342,7 @@ async def test_what_could_not_be_evicted_is_tried_again(world: World, monkeypatc
 
 async def test_nobody_is_evicted_for_a_pod_that_found_another_node(world: World) -> None:
     nominated: dict[str, Nomination] = {}
-    evictions = Evictions(world.cluster, world.clock, nominated, pytest.fail)
+    evictions = PreemptionExecutor(world.cluster, world.clock, nominated, pytest.fail)
     high, low = PodInfo(make_pod("high")), PodInfo(make_pod("low"))
     nominated[high.uid] = Nomination("a", high)
     evictions.put(high.pod, Preemption("a", (low,)), ())
@@ -352,7 +362,7 @@ async def test_a_loser_that_is_gone_holds_nobody_up(world: World, monkeypatch: p
     monkeypatch.setattr(world.cluster, "nominate", known)
     high, low, there = (PodInfo(make_pod(name)) for name in ("high", "low", "there"))
     nominated = {high.uid: Nomination("a", high), there.uid: Nomination("b", there)}
-    evictions = Evictions(world.cluster, world.clock, nominated, pytest.fail)
+    evictions = PreemptionExecutor(world.cluster, world.clock, nominated, pytest.fail)
     evictions.put(high.pod, Preemption("a", (low,)), (make_pod("gone"), there.pod))
     await world.settle()
     assert world.cluster.evicted == ["low"]
@@ -485,7 +495,7 @@ async def test_replicas_are_spread_though_some_nodes_are_emptier(world: World) -
         world.service.on_pod(None, make_pod(f"other-{node}", cpu="300m", memory="100Mi", node=node))
     meta = {"name": "db", "namespace": "default", "uid": "db"}
     body = {"metadata": meta, "spec": {"selector": {"matchLabels": {"app": "db"}}}}
-    world.show("/apis/apps/v1/statefulsets", Selecting, body)
+    world.show("/apis/apps/v1/statefulsets", SelectorOwner, body)
     for number in range(3):
         pod = make_pod(f"db-{number}", cpu="10m", labels={"app": "db", "index": str(number)})
         owner = [Owner("db", controller=True)]

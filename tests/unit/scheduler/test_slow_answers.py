@@ -5,10 +5,10 @@ from typing import Any
 
 import pytest
 
+from scheduler.background_writes import MAX_PREEMPTING, MAX_REPORTING, MAX_VICTIMS, PreemptionExecutor
 from scheduler.cache import Nomination
 from scheduler.pod_info import PodInfo
 from scheduler.preemption import Preemption
-from scheduler.reports import MAX_PREEMPTING, MAX_REPORTING, MAX_VICTIMS, Evictions
 from scheduler.service import BATCH, MAX_WRITING
 from scheduler.views import Pod
 from tests.unit.scheduler.test_service import World, world
@@ -96,7 +96,7 @@ async def test_decisions_go_on_while_evictions_are_slow(world: World, monkeypatc
 async def test_the_victims_of_one_pod_go_side_by_side(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     answers, begun = slow_down(world, monkeypatch, "evict")
     high, victims = PodInfo(make_pod("high")), tuple(PodInfo(make_pod(f"low{number}")) for number in range(20))
-    evictions = Evictions(world.cluster, world.clock, {high.uid: Nomination("a", high)}, pytest.fail)
+    evictions = PreemptionExecutor(world.cluster, world.clock, {high.uid: Nomination("a", high)}, pytest.fail)
     evictions.put(high.pod, Preemption("a", victims), ())
     await world.settle()
     assert len(begun) == MAX_VICTIMS

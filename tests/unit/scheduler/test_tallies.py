@@ -9,12 +9,12 @@ import msgspec
 import pytest
 
 from component_base.rng import seeded
-from kubeclient.agreements.volumes import CsiVolume
-from scheduler import columns, plain_arrays, preemption, tallies
+from kubeclient.contracts.volumes import CsiVolume
+from scheduler import node_table, plain_arrays, pod_counts, preemption
 from scheduler.cache import Cache, Nomination
-from scheduler.columns import NodeTable
-from scheduler.framework.cycle import Alike, decide
+from scheduler.framework.cycle import EquivalenceCache, decide
 from scheduler.framework.profile import Profile
+from scheduler.node_table import NodeTable
 from scheduler.plugins.volume_binding import VolumeBinding
 from scheduler.pod_info import PodInfo
 from scheduler.views import Node, Pod
@@ -131,9 +131,9 @@ def assert_judged_alone_alike(table: NodeTable, profile: Profile, pod: PodInfo) 
 
 @pytest.mark.parametrize("seed", range(8))
 def test_decisions_are_those_of_a_cache_that_counts_anew(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(tallies, "MAX_QUESTIONS", 6)
-    monkeypatch.setattr(columns, "GROWTH", 8)
-    monkeypatch.setattr(columns, "LEAST_FORGOTTEN", 30)
+    monkeypatch.setattr(pod_counts, "MAX_CACHED_QUERIES", 6)
+    monkeypatch.setattr(node_table, "GROWTH", 8)
+    monkeypatch.setattr(node_table, "MIN_COMPACTION_SIZE", 30)
     monkeypatch.setattr(plain_arrays, "SMALL", 8)
     rng = random.Random(seed)
     cache = Cache()
@@ -143,7 +143,7 @@ def test_decisions_are_those_of_a_cache_that_counts_anew(seed: int, monkeypatch:
     important = PodInfo(make_pod("important", cpu="4", priority=1000, hostPorts=(443,)))
     storage = disks()
     profile = Profile(cache, lambda namespace: LABELS[namespace], VolumeBinding(storage), storage, NoDevices())
-    alike = Alike(cache.table, profile)
+    alike = EquivalenceCache(cache.table, profile)
     for step in range(150):
         name = f"n{rng.randrange(90)}"
         match rng.randrange(10):
@@ -199,7 +199,7 @@ def test_an_answer_is_the_number_of_matching_pods_on_each_node() -> None:
     cache = Cache()
     for name in ("n1", "n2"):
         cache.set_node(make_node(name))
-    question = tallies.Question(("web",), {"app": "web"}, lambda pod: pod.pod.metadata.labels.get("app") == "web")
+    question = pod_counts.PodQuery(("web",), {"app": "web"}, lambda pod: pod.pod.metadata.labels.get("app") == "web")
     before = cache.tallies.ask(question)
     assert not before.any()
     for number, node in enumerate(("n1", "n1", "n2")):
@@ -215,11 +215,11 @@ def test_an_answer_is_the_number_of_matching_pods_on_each_node() -> None:
 def test_labels_and_taints_of_replaced_nodes_are_forgotten() -> None:
     table = Cache().table
     table.set_node(make_node("lasting", labels={"zone": "a"}))
-    for number in range(2 * columns.LEAST_FORGOTTEN):
+    for number in range(2 * node_table.MIN_COMPACTION_SIZE):
         taint = {"key": "ending", "value": str(number), "effect": "NoSchedule"}
         table.set_node(make_node(f"n{number}", labels={f"only-{number}": "yes"}, taints=[taint]))
         table.remove_node(f"n{number}")
-    assert max(len(table.values.words), len(table.taints.words), len(table.labels)) <= columns.LEAST_FORGOTTEN
+    assert max(len(table.values.words), len(table.taints.words), len(table.labels)) <= node_table.MIN_COMPACTION_SIZE
     assert int(table.label("zone")[table.rows["lasting"]]) == table.values.find("a")
 
 
@@ -233,7 +233,7 @@ def test_a_new_question_is_only_put_to_the_pods_with_its_rarest_label() -> None:
         asked.append(pod.pod.metadata.name)
         return pod.pod.metadata.labels["app"] == "web"
 
-    assert cache.tallies.ask(tallies.Question((), {"team": "x", "app": "web"}, matches))[cache.table.rows["n"]] == 1
+    assert cache.tallies.ask(pod_counts.PodQuery((), {"team": "x", "app": "web"}, matches))[cache.table.rows["n"]] == 1
     assert asked == ["p1"]
     for uid in list(cache.placed):
         cache.remove_pod(uid)

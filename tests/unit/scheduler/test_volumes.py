@@ -8,23 +8,23 @@ import msgspec
 import pytest
 from msgspec import structs
 
-from kubeclient.agreements.volumes import (
+from kubeclient.contracts.volumes import (
     BIND_COMPLETED,
     CLAIMS,
     SELECTED_NODE,
-    Claim,
     ClaimRef,
     CsiVolume,
+    PersistentVolumeClaim,
     StorageCapacity,
 )
-from kubeclient.informer import Informers
+from kubeclient.informer import InformerFactory
 from kubeclient.rest import WatchEvent
 from kubeclient.views import OwnerReference
-from scheduler.binding import Cluster
+from scheduler.binding import SchedulerClient
 from scheduler.cache import Cache
 from scheduler.plugins.volume_binding import VolumeBinding
 from scheduler.pod_info import PodInfo
-from scheduler.storage import Binding, Storage
+from scheduler.storage import ClaimBinding, StorageCache
 from tests.manual_clock import ManualClock
 from tests.unit.kubeclient.memory_api import MemoryApi
 from tests.unit.scheduler.test_filters import where
@@ -147,7 +147,7 @@ def test_a_volume_made_elsewhere_is_noticed_before_the_pod_is_bound(storage: Mem
     cache = Cache()
     for node in (EAST, WEST):
         cache.set_node(node)
-    written = [Binding(storage.claims["default/data"], None)]
+    written = [ClaimBinding(storage.claims["default/data"], None)]
     VolumeBinding(storage).check(written, cache.table, "w")
     with pytest.raises(ValueError, match='pv "disk" node affinity doesn\'t match node "e"'):
         VolumeBinding(storage).check(written, cache.table, "e")
@@ -276,28 +276,31 @@ async def test_a_volume_is_reserved_and_a_provisioner_told(storage: MemoryStorag
     storage.add_claim("data")
     storage.add_claim("made")
     claims = storage.claims
-    bindings = [Binding(claims["default/data"], storage.volumes["disk"]), Binding(claims["default/made"], None)]
-    written = await Cluster(api.client(), {}).bind_volumes(bindings, "e")
+    bindings = [
+        ClaimBinding(claims["default/data"], storage.volumes["disk"]),
+        ClaimBinding(claims["default/made"], None),
+    ]
+    written = await SchedulerClient(api.client(), {}).bind_volumes(bindings, "e")
     assert api.objects["/api/v1/persistentvolumes/disk"]["spec"]["claimRef"]["uid"] == "uid-data"
     told = api.objects["/api/v1/namespaces/default/persistentvolumeclaims/made"]["metadata"]
     assert told["annotations"] == {SELECTED_NODE: "e"}
     assert written[1].told_at == int(told["resourceVersion"])
 
 
-def show(informers: Informers, version: int, **notes: str) -> None:
+def show(informers: InformerFactory, version: int, **notes: str) -> None:
     notes = {key.replace("_", "-").replace("--", "/"): value for key, value in notes.items()}
     meta = {"name": "data", "namespace": "default", "uid": "uid-data", "resourceVersion": str(version)}
     body = {"metadata": {**meta, "annotations": notes}}
-    informers.of(CLAIMS, Claim).apply(WatchEvent("MODIFIED", json.dumps(body).encode()))
+    informers.of(CLAIMS, PersistentVolumeClaim).apply(WatchEvent("MODIFIED", json.dumps(body).encode()))
 
 
 @pytest.mark.parametrize(("annotation", "outcome"), [(BIND_COMPLETED, ""), ("other", "provisioning failed for PVC")])
 async def test_binding_waits_for_the_claims(storage: MemoryStorage, annotation: str, outcome: str) -> None:
-    informers = Informers(MemoryApi().client(), ManualClock())
-    informed = Storage(informers)
+    informers = InformerFactory(MemoryApi().client(), ManualClock())
+    informed = StorageCache(informers)
     storage.add_claim("data")
     show(informers, 3)
-    binding = Binding(storage.claims["default/data"], None, told_at=5)
+    binding = ClaimBinding(storage.claims["default/data"], None, told_at=5)
     waiting = asyncio.ensure_future(informed.until_bound([binding], "e", 600.0))
     await asyncio.sleep(0)
     assert not waiting.done(), "what was there before our own write is no answer"

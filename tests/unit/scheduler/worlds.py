@@ -8,12 +8,18 @@ from msgspec import structs
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
-from kubeclient.agreements.devices import ResourceClaim
-from kubeclient.agreements.volumes import BIND_COMPLETED, Claim, StorageCapacity, StorageClass, Volume
-from scheduler.binding import Cluster
+from kubeclient.contracts.devices import ResourceClaim
+from kubeclient.contracts.volumes import (
+    BIND_COMPLETED,
+    PersistentVolume,
+    PersistentVolumeClaim,
+    StorageCapacity,
+    StorageClass,
+)
+from scheduler.binding import SchedulerClient
 from scheduler.devices.state import Reservation
 from scheduler.plugins.dynamic_resources import DynamicResources
-from scheduler.storage import Binding, Storage
+from scheduler.storage import ClaimBinding, StorageCache
 from scheduler.views import Node, Pod
 
 
@@ -53,12 +59,12 @@ class NoDevices(DynamicResources):
         return False
 
 
-class MemoryStorage(Storage):
+class MemoryStorage(StorageCache):
     """Claims, volumes and classes of one namespace, for the plugins about volumes."""
 
     def __init__(self) -> None:
-        self.claims: dict[str, Claim] = {}  # type: ignore[assignment]
-        self.volumes: dict[str, Volume] = {}  # type: ignore[assignment]
+        self.claims: dict[str, PersistentVolumeClaim] = {}  # type: ignore[assignment]
+        self.volumes: dict[str, PersistentVolume] = {}  # type: ignore[assignment]
         self.classes: dict[str, StorageClass] = {}  # type: ignore[assignment]
         self.limits: dict[str, dict[str, int]] = {}
         self.needed: dict[str, set[str]] = {}
@@ -71,7 +77,7 @@ class MemoryStorage(Storage):
         meta = {"name": name, "namespace": "default", "uid": f"uid-{name}", "annotations": notes}
         modes = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}}
         spec = {"storageClassName": class_name, "volumeName": volume, **modes}
-        self.claims[f"default/{name}"] = msgspec.convert({"metadata": meta, "spec": spec}, Claim)
+        self.claims[f"default/{name}"] = msgspec.convert({"metadata": meta, "spec": spec}, PersistentVolumeClaim)
 
     def add_volume(self, name: str, class_name: str = "", zone: str = "", size: str = "1Gi") -> None:
         spec: dict[str, Any] = {"capacity": {"storage": size}, "accessModes": ["ReadWriteOnce"]}
@@ -80,7 +86,7 @@ class MemoryStorage(Storage):
             term = {"matchExpressions": [{"key": "zone", "operator": "In", "values": [zone]}]}
             spec["nodeAffinity"] = {"required": {"nodeSelectorTerms": [term]}}
         body = {"metadata": {"name": name}, "spec": spec, "status": {"phase": "Available"}}
-        self.volumes[name] = msgspec.convert(body, Volume)
+        self.volumes[name] = msgspec.convert(body, PersistentVolume)
 
     def add_class(
         self, name: str, mode: str, maker: str = "kubernetes.io/no-provisioner", zones: Sequence[str] = ()
@@ -98,7 +104,7 @@ class MemoryStorage(Storage):
     def capacities(self, storage_class: StorageClass) -> list[StorageCapacity] | None:
         return self.room
 
-    def volumes_for(self, claim: Claim) -> list[Volume]:
+    def volumes_for(self, claim: PersistentVolumeClaim) -> list[PersistentVolume]:
         mine = [one for one in self.volumes.values() if one.class_name == claim.class_name]
         return [one for one in mine if one.spec.claimRef is None or one.spec.claimRef.key == claim.metadata.key]
 
@@ -107,7 +113,7 @@ class MemoryStorage(Storage):
 WRITTEN = "100"
 
 
-class RecordingCluster(Cluster):
+class RecordingCluster(SchedulerClient):
     def __init__(self) -> None:
         self.bound: dict[str, str] = {}
         self.volumes: list[tuple[str, str, str]] = []
@@ -133,7 +139,7 @@ class RecordingCluster(Cluster):
             raise self.refuse.pop(0)
         self.bound[pod.metadata.name] = node
 
-    async def bind_volumes(self, bindings: Sequence[Binding], node: str) -> Sequence[Binding]:
+    async def bind_volumes(self, bindings: Sequence[ClaimBinding], node: str) -> Sequence[ClaimBinding]:
         self.volumes += [(b.claim.metadata.name, b.volume.metadata.name if b.volume else "", node) for b in bindings]
         return bindings
 

@@ -2,13 +2,13 @@
 
 import pytest
 
-from serving.heads import Head, Heads
+from serving.heads import RequestHead, RequestHeadCache
 
 POST = b"POST /a HTTP/1.1\r\nHost: a\r\n%b\r\n\r\n%b"
 
 
-def knowing(line: bytes) -> tuple[Heads, Head]:
-    heads, head = Heads(), Head({"headers": [(b"host", b"a"), (b"content-length", b"3")]})
+def knowing(line: bytes) -> tuple[RequestHeadCache, RequestHead]:
+    heads, head = RequestHeadCache(), RequestHead({"headers": [(b"host", b"a"), (b"content-length", b"3")]})
     for _ in range(2):
         heads.keep(POST % (line, b"abc"), len(POST % (line, b"")), head)
     assert heads.find(POST % (line, b"def"))[0] is head

@@ -14,10 +14,10 @@ from apimachinery.user import User
 from component_base.pki import CertificateAuthority, subject_name
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
+from serving.client_ca import CONFIG_MAP, ClusterClientCas
 from serving.client_certificates import CREDENTIAL_ID
-from serving.delegated import DelegatedAuth, NotAsked, ResourceAttributes
+from serving.delegated_auth import AuthorizationUnavailableError, DelegatedAuth, ResourceAttributes
 from serving.health import HealthApp
-from serving.trust import CONFIG_MAP, ClusterTrust
 from tests.manual_clock import ManualClock
 
 
@@ -116,12 +116,12 @@ async def test_answers_are_kept_for_a_while(auth: DelegatedAuth, reviews: Review
 async def test_without_the_apiserver_nobody_new_is_let_in(auth: DelegatedAuth, reviews: Reviews) -> None:
     reviews.down = True
     assert await auth.authenticate({"authorization": "Bearer good"}, None) is None
-    with pytest.raises(NotAsked):
+    with pytest.raises(AuthorizationUnavailableError):
         await auth.authorize(User("ann"), ResourceAttributes("get", "nodes"))
     refused = await ask(HealthApp(auth), "/metrics")
     assert refused.status_code == 500, "no 403: the user may have the right"
     assert (await auth.authorize(User("root", ("system:masters",)), ResourceAttributes("get", "nodes")))[0]
-    with pytest.raises(NotAsked):  # the admin.conf of an earlier version may have been revoked
+    with pytest.raises(AuthorizationUnavailableError):  # the admin.conf of an earlier version may have been revoked
         await auth.authorize(User("kubernetes-admin", ("system:masters",)), ResourceAttributes("get", "nodes"))
 
 
@@ -156,7 +156,7 @@ async def test_clients_of_the_apiserver_are_known_by_their_certificates() -> Non
         return httpx.Response(200, json={"data": published(clients, proxies)})
 
     client = RestClient(KubeConfig("http://memory"), transport=httpx.MockTransport(answer))
-    trust = ClusterTrust(client, clock)
+    trust = ClusterClientCas(client, clock)
     assert clients.certificate_pem != trust.files[0].read_bytes()
     await trust.look()
     assert [file.read_bytes() for file in trust.files] == [clients.certificate_pem, proxies.certificate_pem]

@@ -17,8 +17,8 @@ from apiserver.proxy.target import ProxyTarget, Transport
 from component_base import server_trust
 from component_base.pki import CertificateAuthority, Usage
 from serving.byte_streams import BackendStream, ClientStream, dial
-from serving.host import HttpsServer
 from serving.http_proxy import Header, proxy_request
+from serving.http_server import HttpsServer
 from tests.unit.serving.test_splice import connection, read_all
 from tests.waiting import SECONDS
 

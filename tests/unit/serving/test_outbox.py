@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from serving.outbox import Outbox
+from serving.response_batching import ResponseBatcher
 
 
 class Wire(asyncio.Transport):
@@ -24,13 +24,13 @@ class Wire(asyncio.Transport):
 
 async def test_an_answer_that_nobody_waits_beside_leaves_at_once() -> None:
     written: list[bytes] = []
-    Outbox().send(Wire(written), b"one")
+    ResponseBatcher().send(Wire(written), b"one")
     assert written == [b"one"]
 
 
 async def test_while_others_wait_answers_leave_at_the_end_of_the_turn_in_their_order() -> None:
     written: list[bytes] = []
-    outbox = Outbox()
+    outbox = ResponseBatcher()
     for left, answer in ((2, b"one"), (1, b"two"), (0, b"three")):
         outbox.unanswered = left
         outbox.send(Wire(written), answer)
@@ -41,7 +41,7 @@ async def test_while_others_wait_answers_leave_at_the_end_of_the_turn_in_their_o
 
 async def test_what_is_flushed_is_not_written_again_and_nothing_to_who_has_gone() -> None:
     written: list[bytes] = []
-    outbox, gone = Outbox(), Wire(written)
+    outbox, gone = ResponseBatcher(), Wire(written)
     outbox.unanswered = 1
     outbox.send(gone, b"one")
     outbox.send(Wire(written), b"two")

@@ -6,12 +6,12 @@ from apimachinery import RELEASE
 from component_base.flags import FlagError, FlagSet
 from controller_manager import options
 from scheduler import __main__ as scheduler
-from serving import upstreams_flags, version
+from serving import component_flags, version
 
 
 def flag_set() -> FlagSet:
     found = FlagSet("program", "does something")
-    upstreams_flags.declare(found)
+    component_flags.declare(found)
     return found
 
 

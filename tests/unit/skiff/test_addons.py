@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from kubeclient.agreements.routes import INGRESS_CONTROLLER
+from kubeclient.contracts.routes import INGRESS_CONTROLLER
 from skiff.commands.addons import ADDONS
 from tests.unit.kubeclient.memory_api import MemoryApi
 

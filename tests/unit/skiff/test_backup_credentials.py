@@ -10,7 +10,7 @@ import pytest
 from click.testing import CliRunner
 
 from component_base.clock import SystemClock
-from kubeclient.agreements.revocations import Revocation
+from kubeclient.contracts.revocations import Revocation
 from skiff.cluster.backup import inventory, node_backup, restore, worker_passwords
 from skiff.cluster.backup.catalog import NodeBackup
 from skiff.cluster.backup.restic import Access, Restic

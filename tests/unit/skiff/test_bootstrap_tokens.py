@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from component_base.rng import seeded
-from kubeclient.agreements.bootstrap_tokens import TOKEN, BootstrapToken
+from kubeclient.contracts.bootstrap_tokens import TOKEN, BootstrapToken
 from skiff.cluster.addons import manifests
 from skiff.cluster.pki import bootstrap_tokens
 

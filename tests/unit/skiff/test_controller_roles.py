@@ -5,7 +5,7 @@ from __future__ import annotations
 from apimachinery import Obj
 from apiserver.authz.roles.namespaces import CONTROLLER_ROLES, NAMESPACE_ROLES
 from controller_manager.catalog import ENTRIES
-from controller_manager.entry import RIGHTS, additions
+from controller_manager.entry import EXTRA_PERMISSIONS, additions
 
 UPSTREAM = [role.as_object() for role in CONTROLLER_ROLES]
 
@@ -20,7 +20,7 @@ def rules_of(account: str, present: list[Obj]) -> list[Obj]:
 
 def test_every_controller_has_rights() -> None:
     roles = (*CONTROLLER_ROLES, *NAMESPACE_ROLES)
-    granted = {role.name.removeprefix("system:controller:") for role in roles} | RIGHTS.keys()
+    granted = {role.name.removeprefix("system:controller:") for role in roles} | EXTRA_PERMISSIONS.keys()
     accounts = {entry.account or name for name, entry in ENTRIES.items()}
     assert accounts - granted == set()
 

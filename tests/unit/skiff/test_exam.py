@@ -11,7 +11,7 @@ import pytest
 
 from skiff.ctl.commands import learn
 from skiff.learn.exam import TASKS, draw, report
-from skiff.learn.lesson import FOLDER, Lesson
+from skiff.learn.lesson import LESSONS_DIRECTORY, Lesson
 
 
 def test_a_seed_repeats_a_choice_with_repairs_from_many_chapters() -> None:
@@ -20,7 +20,7 @@ def test_a_seed_repeats_a_choice_with_repairs_from_many_chapters() -> None:
         assert drawn == draw(seed, lambda lesson: lesson.folder.name != "own-image")
         assert len(drawn) == TASKS
         assert not {"own-image", "reserved", "lost-node"} & drawn.keys()
-        assert sum(Lesson.read(FOLDER / name).title.startswith("Repair") for name in drawn) >= 5
+        assert sum(Lesson.read(LESSONS_DIRECTORY / name).title.startswith("Repair") for name in drawn) >= 5
 
 
 def test_the_log_becomes_commands_with_what_took_long_and_several_tries() -> None:

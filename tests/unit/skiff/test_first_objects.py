@@ -10,7 +10,7 @@ import httpx
 import pytest
 
 from apimachinery.patch.last_applied import ANNOTATION as LAST_APPLIED
-from kubeclient.agreements.volumes import CLASSES, DEFAULT_CLASS
+from kubeclient.contracts.volumes import CLASSES, DEFAULT_CLASS
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 from skiff.cluster.addons import bootstrap_objects

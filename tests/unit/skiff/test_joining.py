@@ -22,7 +22,7 @@ from cryptography import x509
 from component_base.clock import SystemClock
 from component_base.pki import CertificateAuthority, Usage, spki_hash, write_file, write_private
 from kubeclient import certificate_files
-from kubeclient.agreements.cluster_info import signature
+from kubeclient.contracts.cluster_info import signature
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 from skiff.cluster.addons import manifests

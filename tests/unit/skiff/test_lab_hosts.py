@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from component_base.processes import birth
+from component_base.processes import start_ticks
 from lab import machine
 from lab.hosts import cut_power
 from lab.machine import LabError
@@ -33,7 +33,7 @@ def test_notes_from_before_a_reboot_end_no_other_process(tmp_path: Path) -> None
         status.note(layout.status, ClusterStatus(supervisor_pid=other.pid, started=0, processes=noted))
         cut_power(tmp_path)
         assert service.wait(10) == -9
-        assert birth(other.pid), "it still runs"
+        assert start_ticks(other.pid), "it still runs"
     finally:
         for process in (service, other):
             process.kill()

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from component_base.processes import birth
+from component_base.processes import start_ticks
 from skiff.cluster.config.settings import Layout
 from skiff.cluster.phases import containers, teardown
 
@@ -38,7 +38,7 @@ def test_the_proxy_for_ingresses_ends_and_whoever_has_its_old_number_does_not(tm
     layout.http_proxy.mkdir(parents=True)
     for offset, code in ((0, -15), (1, None)):
         process = subprocess.Popen(["sleep", "60"])
-        began = int(birth(process.pid)) - offset
+        began = int(start_ticks(process.pid)) - offset
         (layout.http_proxy / "pid").write_text(f"{process.pid} {began}\n")
         teardown.end_http_proxy(layout)
         assert process.poll() == code

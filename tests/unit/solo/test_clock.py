@@ -6,7 +6,7 @@ import asyncio
 import gc
 
 from component_base.tasks import spawn
-from solo.clock import REGULAR, ClusterClock
+from solo.clock import PERIODIC_THRESHOLD, ClusterClock
 
 
 async def turns() -> None:
@@ -29,7 +29,7 @@ async def test_who_sleeps_wakes_when_the_clock_is_rung_after_a_jump() -> None:
 
 async def test_regular_looks_are_no_appointments() -> None:
     clock = ClusterClock(asyncio.get_running_loop())
-    for _ in range(REGULAR):
+    for _ in range(PERIODIC_THRESHOLD):
         spawn(clock.sleep(5.0), "look")
         await turns()
         clock.shift(5.0)
@@ -37,21 +37,21 @@ async def test_regular_looks_are_no_appointments() -> None:
         await turns()
     looking = spawn(clock.sleep(5.0), "look")
     await turns()
-    assert clock.next_appointment() == float("inf")
-    meeting = spawn(clock.keep_appointment(5.0), "meeting")
+    assert clock.seconds_to_next_deadline() == float("inf")
+    meeting = spawn(clock.sleep_exactly(5.0), "meeting")
     await turns()
-    assert 4.0 < clock.next_appointment() <= 5.0
+    assert 4.0 < clock.seconds_to_next_deadline() <= 5.0
     for task in (looking, meeting):
         task.cancel()
 
 
 async def test_who_gave_up_has_no_appointment() -> None:
     clock = ClusterClock(asyncio.get_running_loop())
-    task = spawn(clock.keep_appointment(7.0), "meeting")
+    task = spawn(clock.sleep_exactly(7.0), "meeting")
     await turns()
     task.cancel()
     await turns()
-    assert clock.next_appointment() == float("inf")
+    assert clock.seconds_to_next_deadline() == float("inf")
 
 
 async def test_appointments_that_are_over_leave_nothing() -> None:
@@ -60,7 +60,7 @@ async def test_appointments_that_are_over_leave_nothing() -> None:
 
     clock, before = ClusterClock(asyncio.get_running_loop()), waits()
     for _ in range(20):
-        spawn(clock.keep_appointment(5.0), "meeting")
+        spawn(clock.sleep_exactly(5.0), "meeting")
         await turns()
         clock.shift(5.0)
         clock.ring()

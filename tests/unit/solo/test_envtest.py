@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from solo.envtest.cluster import chosen
+from solo.envtest.cluster import parse_components
 
 
 @pytest.mark.parametrize(
@@ -17,11 +17,11 @@ from solo.envtest.cluster import chosen
     ],
 )
 def test_choices(text: str, controllers: str, nodes: int) -> None:
-    assert chosen(text) == (controllers, nodes)
+    assert parse_components(text) == (controllers, nodes)
 
 
 @pytest.mark.parametrize("text", ["all", "nodes=x", "nodes=1,2", "pods=3"])
 def test_other_texts_are_refused(text: str, capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit):
-        chosen(text)
+        parse_components(text)
     assert "is neither controllers=none|all|NAME,… nor nodes=NUMBER" in capsys.readouterr().err

@@ -7,8 +7,19 @@ import pytest
 from apimachinery.quantity import Quantity
 from apimachinery.selectors import parse_labels
 from kubeclient.views import Meta, OwnerReference
-from solo.fates import AFTER, EXIT_CODE, FATE, LOGS, MEMORY, Container, Pod, ScriptRule, Spec, script
-from solo.lives import Life
+from solo.pod_behavior import (
+    AFTER,
+    EXIT_CODE,
+    LOGS,
+    MEMORY,
+    STATE_ANNOTATION,
+    BehaviorRule,
+    Container,
+    Pod,
+    Spec,
+    script,
+)
+from solo.pod_lifecycle import PodLifecycle
 
 
 def pod(owner: str = "", **notes: str) -> Pod:
@@ -17,9 +28,9 @@ def pod(owner: str = "", **notes: str) -> Pod:
     return Pod(meta, Spec("node-1", [Container("main", "web")], [Container("before")]))
 
 
-def lived(played: Pod, seconds: float = 0.0, rules: list[ScriptRule] | None = None) -> tuple[list[str], Life]:
+def lived(played: Pod, seconds: float = 0.0, rules: list[BehaviorRule] | None = None) -> tuple[list[str], PodLifecycle]:
     """The pod's phases in this time."""
-    life, now, phases = Life(played, "10.244.0.1"), 1000.0, []
+    life, now, phases = PodLifecycle(played, "10.244.0.1"), 1000.0, []
     while (due := life.go_on(script(played, rules or []), now)) is not None and now + due <= 1000.0 + seconds:
         phases.append(life.phase)
         now += due
@@ -32,9 +43,9 @@ def lived(played: Pod, seconds: float = 0.0, rules: list[ScriptRule] | None = No
         (pod(), ["Running"]),
         (pod("ReplicaSet"), ["Running"]),
         (pod("Job"), ["Running", "Succeeded"]),
-        (pod("Job", **{FATE: "Running"}), ["Running"]),
-        (pod(**{FATE: "Failed"}), ["Running", "Failed"]),
-        (pod(**{FATE: "Pending"}), ["Pending"]),
+        (pod("Job", **{STATE_ANNOTATION: "Running"}), ["Running"]),
+        (pod(**{STATE_ANNOTATION: "Failed"}), ["Running", "Failed"]),
+        (pod(**{STATE_ANNOTATION: "Pending"}), ["Pending"]),
     ],
 )
 def test_phases(played: Pod, phases: list[str]) -> None:
@@ -42,7 +53,7 @@ def test_phases(played: Pod, phases: list[str]) -> None:
 
 
 def test_a_failure_has_its_time_and_its_code() -> None:
-    failing = pod(**{FATE: "Failed", AFTER: "30", EXIT_CODE: "137"})
+    failing = pod(**{STATE_ANNOTATION: "Failed", AFTER: "30", EXIT_CODE: "137"})
     assert lived(failing, 29)[0] == ["Running"]
     phases, life = lived(failing, 30)
     assert phases == ["Running", "Failed"]
@@ -52,13 +63,13 @@ def test_a_failure_has_its_time_and_its_code() -> None:
 
 
 def test_back_offs_double_and_are_forgotten_when_containers_run_long_enough() -> None:
-    crashing = pod(**{FATE: "CrashLoopBackOff", AFTER: "1"})
+    crashing = pod(**{STATE_ANNOTATION: "CrashLoopBackOff", AFTER: "1"})
     assert [lived(crashing, seconds)[1].restarts for seconds in (0, 1, 2, 12, 33)] == [0, 1, 1, 2, 3]
-    assert lived(pod(**{FATE: "CrashLoopBackOff", AFTER: "601"}), 6010)[1].restarts == 10
+    assert lived(pod(**{STATE_ANNOTATION: "CrashLoopBackOff", AFTER: "601"}), 6010)[1].restarts == 10
 
 
 def test_what_cannot_be_read_is_as_if_it_were_not_there() -> None:
-    assert lived(pod(**{FATE: "Completed", AFTER: "soon"}))[0] == ["Running", "Succeeded"]
+    assert lived(pod(**{STATE_ANNOTATION: "Completed", AFTER: "soon"}))[0] == ["Running", "Succeeded"]
 
 
 def test_a_running_pod_is_ready_and_its_first_containers_have_ended() -> None:
@@ -70,10 +81,10 @@ def test_a_running_pod_is_ready_and_its_first_containers_have_ended() -> None:
 
 def test_rules_by_label() -> None:
     rules = [
-        ScriptRule(parse_labels(""), {"logs": "everybody"}),
-        ScriptRule(parse_labels("app=db"), {"fate": "Failed", "after": 30.0, "exit_code": 137, "logs": "no disk"}),
-        ScriptRule(parse_labels("app=db"), {"commands": {"cat *": "text", "false": 3}}),
-        ScriptRule(parse_labels("app=web"), {"fate": "Pending"}),
+        BehaviorRule(parse_labels(""), {"logs": "everybody"}),
+        BehaviorRule(parse_labels("app=db"), {"fate": "Failed", "after": 30.0, "exit_code": 137, "logs": "no disk"}),
+        BehaviorRule(parse_labels("app=db"), {"commands": {"cat *": "text", "false": 3}}),
+        BehaviorRule(parse_labels("app=web"), {"fate": "Pending"}),
     ]
     db, other = pod(**{LOGS: "its own"}), pod("Job")
     db.metadata.labels["app"] = "db"
@@ -88,10 +99,10 @@ def test_rules_by_label() -> None:
 def test_later_rules_come_first_and_leave_the_rest() -> None:
     everybody = parse_labels("")
     rules = [
-        ScriptRule(
+        BehaviorRule(
             everybody, {"commands": {"cat /a": "old", "ls": "b"}, "ports": {80: 1, 81: 2}, "cpu": Quantity.parse("1")}
         ),
-        ScriptRule(everybody, {"commands": {"cat *": "new"}, "ports": {80: 3}, "memory": Quantity.parse("1Mi")}),
+        BehaviorRule(everybody, {"commands": {"cat *": "new"}, "ports": {80: 3}, "memory": Quantity.parse("1Mi")}),
     ]
     found = script(pod(**{MEMORY: "2Mi"}), rules)
     assert [found.answer(command) for command in (["cat", "/a"], ["ls"])] == ["new", "b"]

@@ -6,19 +6,19 @@ from unittest.mock import AsyncMock
 import pytest
 
 from apimachinery.errors import internal
-from kubeclient.agreements.node_folders import DISCARD, GONE, MAKE, PREFIX, made
-from solo import toolbox
+from kubeclient.contracts.local_path_volumes import DISCARD, GONE, MAKE, PREFIX, made
+from solo import toolbox_image
 from solo.clock import ClusterClock
-from solo.players import BEAT_SECONDS, RETRY_SECONDS, Players
+from solo.fake_nodes import HEARTBEAT_SECONDS, RETRY_SECONDS, FakeNodes
 from tests.unit.kubelet.fake_api import FakeApi
 from tests.unit.kubelet.turns import settled
 
 
 async def test_a_pod_starts_though_its_settings_could_not_be_read_at_first(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(toolbox, "behaviour", AsyncMock(side_effect=[internal("the store does not answer"), {}]))
+    monkeypatch.setattr(toolbox_image, "behaviour", AsyncMock(side_effect=[internal("the store does not answer"), {}]))
     api, clock = FakeApi(), ClusterClock(asyncio.get_running_loop())
     before = asyncio.all_tasks()
-    players = Players(api, clock)  # type: ignore[arg-type]
+    players = FakeNodes(api, clock)  # type: ignore[arg-type]
     await players.start()
     await players.add(["node-1"], {}, {})
     path = api.pod("web", {"containers": [{"name": "main", "image": "skiff.local/toolbox"}]})
@@ -37,7 +37,7 @@ async def test_a_folder_gets_the_answer_to_its_last_order(
 ) -> None:
     api, clock = FakeApi(), ClusterClock(asyncio.get_running_loop())
     before = asyncio.all_tasks()
-    players = Players(api, clock)  # type: ignore[arg-type]
+    players = FakeNodes(api, clock)  # type: ignore[arg-type]
     await players.start()
     await players.add(["node-1"], {}, {})
     path, key, write = "/api/v1/nodes/node-1", f"{PREFIX}pvc-1", api.patch
@@ -49,7 +49,7 @@ async def test_a_folder_gets_the_answer_to_its_last_order(
     if later != MAKE:
         await write(path, {"metadata": {"annotations": {key: later}}})
         await settled()
-    clock.shift(BEAT_SECONDS)
+    clock.shift(HEARTBEAT_SECONDS)
     clock.ring()
     await settled()
     for task in asyncio.all_tasks() - before:

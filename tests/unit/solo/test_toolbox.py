@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from apimachinery import Obj
-from solo.toolbox import Missing, said
+from solo.toolbox_image import MissingConfigError, infer_pod_behavior
 
 SETTINGS = {("configmap", "settings"): {"PAGE": "hello"}, ("secret", "login"): {"password": "c3dvcmRmaXNo"}}
 PROBE: Obj = {"periodSeconds": 10, "failureThreshold": 3}
@@ -15,7 +15,7 @@ PROBE: Obj = {"periodSeconds": 10, "failureThreshold": 3}
 
 def play(*words: str, image: str = "skiff.local/toolbox", **more: Any) -> dict[str, Any]:
     container = {"name": "main", "image": image, "command": list(words), **more}
-    return said({"metadata": {"name": "p"}, "spec": {"containers": [container]}}, SETTINGS)
+    return infer_pod_behavior({"metadata": {"name": "p"}, "spec": {"containers": [container]}}, SETTINGS)
 
 
 def asking(port: int | str, path: str = "/") -> Obj:
@@ -34,9 +34,9 @@ def test_the_page_comes_from_the_command_and_its_environment() -> None:
 def test_settings_that_are_missing_are_waited_for() -> None:
     key = {"name": "login", "key": "password"}
     assert "X=swordfish\n" in play(env=[{"name": "X", "valueFrom": {"secretKeyRef": key}}])["commands"]["env"]
-    with pytest.raises(Missing, match="key user in secret login"):
+    with pytest.raises(MissingConfigError, match="key user in secret login"):
         play(env=[{"name": "X", "valueFrom": {"secretKeyRef": {**key, "key": "user"}}}])
-    with pytest.raises(Missing, match='configmap "other" not found'):
+    with pytest.raises(MissingConfigError, match='configmap "other" not found'):
         play(envFrom=[{"configMapRef": {"name": "other"}}])
     assert play(envFrom=[{"configMapRef": {"name": "other", "optional": True}}])["ports"]
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from solo.wires import HIGH_WATER, ClusterLoop
+from solo.memory_transport import HIGH_WATER, ClusterLoop
 
 
 class Talker(asyncio.Protocol):

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from apimachinery.cel.environment import Budget, Environment
-from apimachinery.cel.errors import CelCompileError, CelError, CostExceeded, OutOfBudget
+from apimachinery.cel.errors import CelCompileError, CelError, CostExceededError, OutOfBudgetError
 from apimachinery.cel.types import DYN, INT, STRING, list_of
 
 OBJECT = {"metadata": {"name": "abc"}, "spec": {"replicas": 3, "list": [1], "none": None, "ratio": 1.5}}
@@ -224,7 +224,7 @@ def test_costs(text: str, cost: int) -> None:
 
 def test_an_evaluation_cannot_cost_more_than_the_limit() -> None:
     program = Environment({"many": list_of(INT)}).compile("many.all(x, many.all(y, many.all(z, x + y + z < 1000)))")
-    with pytest.raises(CostExceeded, match="operation cancelled: actual cost limit exceeded"):
+    with pytest.raises(CostExceededError, match="operation cancelled: actual cost limit exceeded"):
         program.run({"many": list(range(300))})
 
 
@@ -233,7 +233,7 @@ def test_a_budget_is_shared() -> None:
     program = ENVIRONMENT.compile("object.spec.replicas")
     program.run(BINDINGS, budget)
     assert budget.remaining == 2
-    with pytest.raises(OutOfBudget):
+    with pytest.raises(OutOfBudgetError):
         program.run(BINDINGS, budget)
 
 
@@ -241,7 +241,7 @@ def test_a_limit_passed_is_not_an_error_that_logic_absorbs() -> None:
     program = Environment({"many": list_of(INT)}).compile(
         "true || many.all(x, true) ? many.all(x, many.all(y, many.all(z, true))) || true : true"
     )
-    with pytest.raises(CostExceeded):
+    with pytest.raises(CostExceededError):
         program.run({"many": list(range(300))})
 
 

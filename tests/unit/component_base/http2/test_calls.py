@@ -18,7 +18,7 @@ import uvloop
 
 from component_base import pki
 from component_base.http2.channel import Http2Channel
-from component_base.http2.host import Http2Host
+from component_base.http2.host import GrpcServer
 from component_base.http2.plain import PlainRequest, PlainResponse
 from component_base.rpc import CallContext, ClientTls, Code, RpcError, RpcService, ServerTls
 from skiff_pb.etcd import rpc_pb2
@@ -130,10 +130,10 @@ async def meeting(host_type: type, channel_type: type) -> AsyncIterator[Ends]:
     await host.stop(0)
 
 
-@pytest.fixture(params=[(Http2Host, Http2Channel), (GrpcHost, Http2Channel), (Http2Host, GrpcChannel)])
+@pytest.fixture(params=[(GrpcServer, Http2Channel), (GrpcHost, Http2Channel), (GrpcServer, GrpcChannel)])
 async def ends(request: pytest.FixtureRequest) -> AsyncIterator[Ends]:
     async with meeting(*request.param) as both:
-        if request.param == (Http2Host, Http2Channel):
+        if request.param == (GrpcServer, Http2Channel):
             assert await both.put(b"first") == b"", "from now on, both know each other and send calls in one frame"
         yield both
 
@@ -180,7 +180,7 @@ async def test_a_long_error_text_is_the_trouble_of_its_own_call(ends: Ends) -> N
 
 
 async def test_large_headers_are_the_trouble_of_their_own_call() -> None:
-    async with meeting(Http2Host, Http2Channel) as ends:
+    async with meeting(GrpcServer, Http2Channel) as ends:
         other = asyncio.create_task(ends.put(b"hang"))
         await ends.handler.hangs.wait()
         with pytest.raises(RpcError, match="RESOURCE_EXHAUSTED"):
@@ -193,7 +193,7 @@ async def test_large_headers_are_the_trouble_of_their_own_call() -> None:
 
 
 async def test_a_status_that_does_not_exist_is_unknown() -> None:
-    async with meeting(Http2Host, Http2Channel) as ends:
+    async with meeting(GrpcServer, Http2Channel) as ends:
         with pytest.raises(RpcError, match="UNKNOWN: not in the list"):
             await ends.put(b"odd")
         assert await ends.put(b"k", b"still") == b"still"
@@ -242,7 +242,7 @@ async def test_the_caller_gets_the_error_of_its_own_requests(caplog: pytest.LogC
         yield peer_pb2.SnapshotPart(chunk=b"some")
         raise ConnectionResetError("the source has gone")
 
-    async with meeting(Http2Host, Http2Channel) as ends:
+    async with meeting(GrpcServer, Http2Channel) as ends:
         with pytest.raises(ConnectionResetError, match="the source has gone"):
             await ends.channel.unary(PEER, "InstallSnapshot", parts(), timeout=30)
         assert await ends.put(b"k", b"still") == b"still"
@@ -285,7 +285,7 @@ def test_all_this_over_uvloop(story: Callable[[Ends], Awaitable[None]]) -> None:
     """
 
     async def tell() -> None:
-        async with meeting(Http2Host, Http2Channel) as both:
+        async with meeting(GrpcServer, Http2Channel) as both:
             await story(both)
 
     uvloop.run(tell())
@@ -307,7 +307,7 @@ async def test_certificates_on_both_sides(tmp_path: Path, channel_type: type) ->
         files[name] = tmp_path / name
         files[name].write_bytes(content)
     handler = Handler()
-    host = hosted(Http2Host, handler)
+    host = hosted(GrpcServer, handler)
     port = host.add_listener(
         "127.0.0.1:0", ServerTls(files["server.crt"], files["server.key"], files["ca"], require_client_certificate=True)
     )
@@ -368,7 +368,7 @@ async def test_a_connection_is_made_again_after_the_host_was_restarted(tmp_path:
     with pytest.raises(RpcError, match="failed to connect to all addresses"):
         await ends.put(b"k")
     for _ in range(2):
-        host = hosted(Http2Host, ends.handler)
+        host = hosted(GrpcServer, ends.handler)
         host.add_listener(address)
         assert (tmp_path / "socket").stat().st_mode & 0o777 == 0o600
         await host.start()
@@ -381,7 +381,7 @@ async def test_a_connection_is_made_again_after_the_host_was_restarted(tmp_path:
 
 async def test_stopping_lets_calls_finish_and_breaks_off_what_takes_longer() -> None:
     handler = Handler()
-    host = hosted(Http2Host, handler)
+    host = hosted(GrpcServer, handler)
     port = host.add_listener("127.0.0.1:0")
     await host.start()
     channel = Http2Channel(f"127.0.0.1:{port}")
@@ -399,7 +399,7 @@ async def test_http1_on_the_same_port() -> None:
     async def answer(request: PlainRequest) -> PlainResponse:
         return PlainResponse(200, "text/plain", request.path.encode())
 
-    host = Http2Host([], plain=answer)
+    host = GrpcServer([], plain=answer)
     port = host.add_listener("127.0.0.1:0")
     await host.start()
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
@@ -412,7 +412,7 @@ async def test_http1_on_the_same_port() -> None:
 
 
 async def test_nothing_is_left_of_a_connection_that_is_over() -> None:
-    host = hosted(Http2Host, Handler())
+    host = hosted(GrpcServer, Handler())
     port = host.add_listener("127.0.0.1:0")
     await host.start()
     channel = Http2Channel(f"127.0.0.1:{port}")
@@ -449,7 +449,7 @@ async def test_nothing_is_left_of_a_connection_that_is_over() -> None:
     ],
 )
 async def test_a_peer_that_breaks_the_protocol_is_told_and_left(garbage: bytes) -> None:
-    host = hosted(Http2Host, Handler())
+    host = hosted(GrpcServer, Handler())
     port = host.add_listener("127.0.0.1:0")
     await host.start()
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
@@ -471,7 +471,7 @@ async def grpcio_put(port: int, key: bytes, value: bytes, compression: grpc.Comp
 
 
 async def test_compressed_requests_are_understood_and_bounded() -> None:
-    host = Http2Host([RpcService(KV, Handler())], max_message_bytes=500_000)
+    host = GrpcServer([RpcService(KV, Handler())], max_message_bytes=500_000)
     port = host.add_listener("127.0.0.1:0")
     await host.start()
     assert await grpcio_put(port, b"k", b"v" * 100_000, grpc.Compression.Gzip) == b"v" * 100_000
@@ -487,7 +487,7 @@ async def test_compressed_requests_are_understood_and_bounded() -> None:
 
 async def test_calls_are_counted() -> None:
     handler = Handler()
-    host = hosted(Http2Host, handler)
+    host = hosted(GrpcServer, handler)
     port = host.add_listener("127.0.0.1:0")
     await host.start()
     channel = Http2Channel(f"127.0.0.1:{port}")
@@ -519,7 +519,7 @@ async def test_a_channel_shows_the_certificate_that_its_file_holds_now(tmp_path:
     authority.issue("first", usages=pki.Usage.CLIENT).write(certificate, key)
     handler = Handler()
     tls = ServerTls(tmp_path / "s.crt", tmp_path / "s.key", ca, require_client_certificate=True)
-    host = hosted(Http2Host, handler)
+    host = hosted(GrpcServer, handler)
     port = host.add_listener("127.0.0.1:0", tls)
     await host.start()
     channel = Http2Channel(f"127.0.0.1:{port}", ClientTls(ca, certificate, key))
@@ -527,7 +527,7 @@ async def test_a_channel_shows_the_certificate_that_its_file_holds_now(tmp_path:
     first = handler.certificate
     await host.stop(0)
     authority.issue("second", usages=pki.Usage.CLIENT).write(certificate, key)
-    host = hosted(Http2Host, handler)
+    host = hosted(GrpcServer, handler)
     host.add_listener(f"127.0.0.1:{port}", tls)
     await host.start()
     async with asyncio.timeout(30):
@@ -546,7 +546,7 @@ async def test_a_new_certificate_is_used_without_a_restart(tmp_path: Path) -> No
         (tmp_path / name).write_bytes(authority.certificate_pem)
     old.issue("server", usages=pki.Usage.SERVER, ips=["127.0.0.1"]).write(certificate, key)
     handler = Handler()
-    host = hosted(Http2Host, handler)
+    host = hosted(GrpcServer, handler)
     port = host.add_listener("127.0.0.1:0", ServerTls(certificate, key))
     await host.start()
     first = Http2Channel(f"127.0.0.1:{port}", ClientTls(tmp_path / "old"))

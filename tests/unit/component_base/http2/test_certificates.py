@@ -10,7 +10,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from component_base import pki
 from component_base.http2.channel import Http2Channel
-from component_base.http2.host import Http2Host
+from component_base.http2.host import GrpcServer
 from component_base.rpc import ClientTls, RpcError, ServerTls
 from tests.unit.component_base.http2.test_calls import Ends, Handler, hosted
 
@@ -36,12 +36,12 @@ async def test_a_certificate_is_replaced_also_by_one_with_another_kind_of_key(tm
     old, new = authority_in(tmp_path / "old"), authority_in(tmp_path / "new")
     files = tmp_path / "server.crt", tmp_path / "server.key"
     old.issue("server", usages=pki.Usage.SERVER, ips=["127.0.0.1"]).write(*files)
-    host = hosted(Http2Host, Handler())
+    host = hosted(GrpcServer, Handler())
     port = host.add_listener("127.0.0.1:0", ServerTls(*files))
     await host.start()
     try:
         key = rsa.generate_private_key(65537, 2048)
-        names, purposes = pki.place_names((), ["127.0.0.1"]), [ExtendedKeyUsageOID.SERVER_AUTH]
+        names, purposes = pki.subject_alt_names((), ["127.0.0.1"]), [ExtendedKeyUsageOID.SERVER_AUTH]
         certificate = new.sign(key.public_key(), pki.subject_name("server"), names, purposes)
         pki.KeyPair(certificate, pki.private_pem(key)).write(*files)
         await call(port, ClientTls(tmp_path / "new/ca.crt"))
@@ -54,7 +54,7 @@ async def test_a_new_authority_of_clients_is_added_and_the_old_one_stays(tmp_pat
     files, trusted = (tmp_path / "server.crt", tmp_path / "server.key"), tmp_path / "clients.crt"
     old.issue("server", usages=pki.Usage.SERVER, ips=["127.0.0.1"]).write(*files)
     trusted.write_bytes(old.certificate_pem)
-    host = hosted(Http2Host, Handler())
+    host = hosted(GrpcServer, Handler())
     port = host.add_listener("127.0.0.1:0", ServerTls(*files, trusted, require_client_certificate=True))
     await host.start()
     server = tmp_path / "old/ca.crt"

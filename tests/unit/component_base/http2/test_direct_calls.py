@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from component_base.http2.channel import Http2Channel
-from component_base.http2.host import Http2Host
+from component_base.http2.host import GrpcServer
 from component_base.rpc import CallContext, Code, DirectCall, RpcError, RpcService
 from skiff_pb.etcd import rpc_pb2
 
@@ -48,7 +48,7 @@ def answer(value: bytes) -> bytes:
 
 
 class Ends:
-    def __init__(self, handler: Handler, host: Http2Host, channel: Http2Channel) -> None:
+    def __init__(self, handler: Handler, host: GrpcServer, channel: Http2Channel) -> None:
         self.handler = handler
         self.host = host
         self.channel = channel
@@ -66,7 +66,7 @@ class Ends:
 @pytest.fixture
 async def ends() -> AsyncIterator[Ends]:
     handler = Handler()
-    host = Http2Host([RpcService(KV, handler)])
+    host = GrpcServer([RpcService(KV, handler)])
     port = host.add_listener("127.0.0.1:0")
     await host.start()
     channel = Http2Channel(f"127.0.0.1:{port}")

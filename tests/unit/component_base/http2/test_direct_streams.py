@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Callable
 import pytest
 
 from component_base.http2.channel import Http2Channel, RequestStream
-from component_base.http2.host import Http2Host
+from component_base.http2.host import GrpcServer
 from component_base.rpc import Code, DirectStream, RpcError, RpcService
 from skiff_pb.raft import peer_pb2
 
@@ -64,7 +64,7 @@ class Ends:
 @pytest.fixture
 async def ends() -> AsyncIterator[Ends]:
     handler = Handler()
-    host = Http2Host([RpcService(PEER, handler)])
+    host = GrpcServer([RpcService(PEER, handler)])
     port = host.add_listener("127.0.0.1:0")
     await host.start()
     channel = Http2Channel(f"127.0.0.1:{port}")

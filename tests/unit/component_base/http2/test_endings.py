@@ -10,7 +10,7 @@ import pytest
 from component_base.http2 import headers as hpack
 from component_base.http2.channel import Http2Channel, RequestStream, _ClientConnection
 from component_base.http2.connection import DATA, END_HEADERS, END_STREAM, HEADERS, frame
-from component_base.http2.host import Http2Host
+from component_base.http2.host import GrpcServer
 from component_base.rpc import Code, RpcError, RpcService
 from skiff_pb.etcd import rpc_pb2
 from tests.unit.component_base.http2.test_calls import KV, Handler
@@ -70,7 +70,7 @@ async def test_a_call_whose_reader_is_behind_at_its_deadline_ends_once_and_leave
 
 async def test_a_channel_that_is_closed_also_ends_the_calls_that_went_on_after_a_goaway() -> None:
     handler = Handler()
-    host = Http2Host([RpcService(KV, handler)])
+    host = GrpcServer([RpcService(KV, handler)])
     channel = Http2Channel(f"127.0.0.1:{host.add_listener('127.0.0.1:0')}")
     await host.start()
     try:

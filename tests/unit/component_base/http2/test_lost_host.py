@@ -9,7 +9,7 @@ import subprocess
 import pytest
 
 from component_base.http2.channel import Http2Channel
-from component_base.http2.host import Http2Host
+from component_base.http2.host import GrpcServer
 from component_base.rpc import Code, RpcError
 from tests.unit.component_base.http2.test_calls import Ends, Handler, hosted
 from tests.unit.kube_proxy.places import Place
@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.root, pytest.mark.skipif(os.geteuid() != 0, reason="ne
 async def _lose_the_network() -> list[Code]:
     """How calls end that wait for an answer, and streams that nobody sends anything on."""
     handler = Handler()
-    host = hosted(Http2Host, handler)
+    host = hosted(GrpcServer, handler)
     port = host.add_listener("127.0.0.1:0")
     await host.start()
     busy, idle = (Ends(Http2Channel(f"127.0.0.1:{port}", gone_seconds=1.0), handler) for _ in range(2))

@@ -9,7 +9,7 @@ import pytest
 
 from component_base.http2 import headers as hpack
 from component_base.http2.connection import DATA, END_HEADERS, END_STREAM, HEADERS, PREFACE, SETTINGS, frame
-from component_base.http2.host import Http2Host
+from component_base.http2.host import GrpcServer
 from component_base.http2.plain import PlainRequest, PlainResponse
 
 
@@ -25,7 +25,7 @@ async def echo(request: PlainRequest) -> PlainResponse:
 
 @pytest.fixture
 async def port() -> AsyncIterator[int]:
-    host = Http2Host([], max_message_bytes=50_000, plain=echo)
+    host = GrpcServer([], max_message_bytes=50_000, plain=echo)
     found = host.add_listener("127.0.0.1:0")
     await host.start()
     yield found

@@ -17,7 +17,7 @@ from hypothesis import HealthCheck, example, given, settings
 from component_base.http2 import headers as hpack
 from component_base.http2.connection import PREFACE, WHOLE, frame
 from component_base.http2.headers import HeaderDecoder, HeaderError
-from component_base.http2.host import Http2Host, ServerConnection
+from component_base.http2.host import GrpcServer, ServerConnection
 from component_base.http2.pings import Keepalive
 from component_base.rpc import CallContext, RpcService
 from skiff_pb.etcd import rpc_pb2
@@ -111,7 +111,7 @@ FRAMES = st.builds(
 def test_nothing_that_arrives_makes_a_connection_raise(parts: list[bytes], cut: int) -> None:
     async def feed() -> None:
         wire = Wire()
-        connection = ServerConnection(Http2Host(SERVICES))
+        connection = ServerConnection(GrpcServer(SERVICES))
         connection.connection_made(wire)  # type: ignore[arg-type]
         stream = PREFACE + b"".join(parts)
         for start in range(0, len(stream), cut):
@@ -127,7 +127,7 @@ def test_nothing_that_arrives_makes_a_connection_raise(parts: list[bytes], cut: 
 def test_a_peer_that_resets_call_after_call_is_left() -> None:
     async def feed() -> None:
         wire = Wire()
-        connection = ServerConnection(Http2Host([]))
+        connection = ServerConnection(GrpcServer([]))
         connection.connection_made(wire)  # type: ignore[arg-type]
         connection.data_received(PREFACE)
         for number in range(1, 6001, 2):
@@ -143,7 +143,7 @@ def test_a_peer_that_sends_more_than_it_may_is_left() -> None:
 
     async def feed() -> None:
         wire = Wire()
-        connection = ServerConnection(Http2Host(SERVICES))
+        connection = ServerConnection(GrpcServer(SERVICES))
         connection.connection_made(wire)  # type: ignore[arg-type]
         connection.data_received(PREFACE + frame(1, 4, 1, begin("/etcdserverpb.Lease/LeaseKeepAlive")))
         message = b"\0" + (64 * 1024).to_bytes(4, "big") + bytes(64 * 1024)
@@ -168,7 +168,7 @@ def test_a_client_that_asks_too_often_is_told_to_calm_down(seconds_apart: float,
 
     async def feed() -> None:
         wire, clock = Wire(), [1000.0]
-        connection = ServerConnection(Http2Host(SERVICES, keepalive=Keepalive(min_ping_seconds=5.0)))
+        connection = ServerConnection(GrpcServer(SERVICES, keepalive=Keepalive(min_ping_seconds=5.0)))
         connection._loop.time = lambda: clock[0]  # type: ignore[method-assign]
         connection.connection_made(wire)  # type: ignore[arg-type]
         connection.data_received(PREFACE)
@@ -192,7 +192,7 @@ def test_a_client_that_asks_too_often_is_told_to_calm_down(seconds_apart: float,
 def test_answers_between_pings_wipe_out_the_strikes() -> None:
     async def feed() -> None:
         wire = Wire()
-        connection = ServerConnection(Http2Host([], keepalive=Keepalive(min_ping_seconds=5.0)))
+        connection = ServerConnection(GrpcServer([], keepalive=Keepalive(min_ping_seconds=5.0)))
         connection.connection_made(wire)  # type: ignore[arg-type]
         connection.data_received(PREFACE)
         for number in range(1, 41, 2):
@@ -220,7 +220,7 @@ class LongAnswers:
 def asking_for(answer: bytes, wire: Wire) -> ServerConnection:
     """A connection with one call that waits for an answer."""
     services = [RpcService(rpc_pb2.DESCRIPTOR.services_by_name["Lease"], LongAnswers(answer))]
-    connection = ServerConnection(Http2Host(services, keepalive=Keepalive(min_ping_seconds=5.0)))
+    connection = ServerConnection(GrpcServer(services, keepalive=Keepalive(min_ping_seconds=5.0)))
     connection.connection_made(wire)  # type: ignore[arg-type]
     call = frame(1, 4, 1, begin("/etcdserverpb.Lease/LeaseKeepAlive"))
     connection.data_received(PREFACE + call + frame(0, 0, 1, bytes(5)))
@@ -280,7 +280,7 @@ def test_a_pong_leaves_with_the_next_answer_or_soon_without_one() -> None:
 
     async def feed() -> None:
         wire = Wire()
-        connection = ServerConnection(Http2Host(SERVICES))
+        connection = ServerConnection(GrpcServer(SERVICES))
         later: list[Callable[[], None]] = []
         connection._loop.call_later = (  # type: ignore[method-assign]
             lambda delay, what, *more: later.append(partial(what, *more))  # type: ignore[assignment]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from etcd_raft.ports import AppliedEntry, EtcdError
+from etcd_raft.interfaces import AppliedEntry, EtcdError
 from etcd_raft.store import requests
 from etcd_raft.store.machine import StoreMachine
 from etcd_raft.store.mvcc.keyspace import range_bounds

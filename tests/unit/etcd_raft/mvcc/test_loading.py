@@ -12,8 +12,8 @@ from etcd_raft.store import requests
 from etcd_raft.store.machine import StoreMachine
 from etcd_raft.store.mvcc.dump import HEADER, item
 from etcd_raft.store.mvcc.record import Chunk
-from etcd_raft.store.mvcc.shelving import Recent
-from etcd_raft.store.shelf import DiskShelf
+from etcd_raft.store.mvcc.shelving import RecentRecords
+from etcd_raft.store.spill_files import SpillFiles
 from skiff_pb.etcd import rpc_pb2
 from tests.unit.etcd_raft.mvcc.store_client import StoreClient
 
@@ -32,7 +32,7 @@ def test_values_come_back_exactly_wherever_the_chunks_end(boundary: int, tmp_pat
     client.delete(b"3", b"5")
     client.compact(30)
     written = b"".join(client.store.snapshot())
-    restored = StoreMachine(lambda: Recent(DiskShelf(tmp_path)))
+    restored = StoreMachine(lambda: RecentRecords(SpillFiles(tmp_path)))
     restored.restore([written[start : start + boundary] for start in range(0, len(written), boundary)])
     space, again = client.store.space, restored.space
     assert (again.live, again.log, again.revision) == (space.live, space.log, space.revision)

@@ -10,12 +10,12 @@ import pytest
 from hypothesis import settings
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from etcd_raft.ports import EtcdError
+from etcd_raft.interfaces import EtcdError
 from etcd_raft.store import requests
 from etcd_raft.store.machine import StoreMachine
 from etcd_raft.store.mvcc.hashing import hash_steps
-from etcd_raft.store.mvcc.shelving import Recent
-from etcd_raft.store.shelf import DiskShelf
+from etcd_raft.store.mvcc.shelving import RecentRecords
+from etcd_raft.store.spill_files import SpillFiles
 from skiff_pb.etcd import rpc_pb2
 from tests.unit.etcd_raft.mvcc.store_client import Reader, StoreClient
 
@@ -32,8 +32,8 @@ Row = tuple[bytes, int, int, int]
 class StoreModel(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
-        shelf = DiskShelf(Path(tempfile.gettempdir()))
-        self.client = StoreClient(StoreMachine(lambda: Recent(shelf, recent_bytes=1000, chunk_bytes=500)))
+        shelf = SpillFiles(Path(tempfile.gettempdir()))
+        self.client = StoreClient(StoreMachine(lambda: RecentRecords(shelf, recent_bytes=1000, chunk_bytes=500)))
         self.client.propose(requests.entry(requests.LeaseGrant(LEASE, 100)))
         self.states: list[dict[bytes, Row]] = [{}, {}]
         self.changes: list[tuple[str, bytes, int]] = []

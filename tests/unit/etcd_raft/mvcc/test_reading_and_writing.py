@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from etcd_raft.ports import EtcdError
+from etcd_raft.interfaces import EtcdError
 from etcd_raft.store import requests
 from etcd_raft.store.machine import StoreMachine
-from etcd_raft.store.mvcc.record import Packed
+from etcd_raft.store.mvcc.record import CompressedValue
 from skiff_pb.etcd import rpc_pb2
 from tests.unit.etcd_raft.mvcc.store_client import StoreClient
 
@@ -98,7 +98,7 @@ def test_what_a_lease_will_remove_takes_little_memory(client: StoreClient) -> No
         client.put(key, value, lease=1)
     client.compact(client.revision)
     client.store.space.prune(100)
-    packed = [record.kept for record in client.store.space.live.values() if isinstance(record.kept, Packed)]
+    packed = [record.kept for record in client.store.space.live.values() if isinstance(record.kept, CompressedValue)]
     assert len(packed) == 19, "all but the model"
     assert sum(len(one.data) for one in packed) < sum(map(len, values.values())) / 10
     assert {kv.key: kv.value for kv in client.range(b"event", b"f").kvs} == values

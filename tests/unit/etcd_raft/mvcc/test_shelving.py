@@ -12,12 +12,12 @@ import pytest
 
 from etcd_raft.store.machine import StoreMachine
 from etcd_raft.store.mvcc.record import Chunk
-from etcd_raft.store.mvcc.shelving import Recent
-from etcd_raft.store.shelf import DiskShelf
+from etcd_raft.store.mvcc.shelving import RecentRecords
+from etcd_raft.store.spill_files import SpillFiles
 from tests.unit.etcd_raft.mvcc.store_client import StoreClient
 
 
-class CountedShelf(DiskShelf):
+class CountedShelf(SpillFiles):
     """Knows how many bytes are still needed by somebody."""
 
     def __init__(self, folder: Path) -> None:
@@ -43,7 +43,7 @@ def shelf(tmp_path: Path) -> CountedShelf:
 
 @pytest.fixture
 def client(shelf: CountedShelf) -> StoreClient:
-    return StoreClient(StoreMachine(lambda: Recent(shelf, recent_bytes=10_000, chunk_bytes=5_000)))
+    return StoreClient(StoreMachine(lambda: RecentRecords(shelf, recent_bytes=10_000, chunk_bytes=5_000)))
 
 
 def value(number: int) -> bytes:
@@ -88,9 +88,9 @@ def test_a_snapshot_moves_the_few_that_keep_a_file(client: StoreClient, shelf: C
 def test_without_room_on_the_disk_values_stay_in_memory(
     folder: str, free: int, tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("etcd_raft.store.shelf.FREE_BYTES", free)
+    monkeypatch.setattr("etcd_raft.store.spill_files.FREE_BYTES", free)
     shelf = CountedShelf(tmp_path / folder)
-    client = StoreClient(StoreMachine(lambda: Recent(shelf, recent_bytes=10_000, chunk_bytes=5_000)))
+    client = StoreClient(StoreMachine(lambda: RecentRecords(shelf, recent_bytes=10_000, chunk_bytes=5_000)))
     for number in range(100):
         client.put(b"%03d" % number, value(number))
     assert [kv.value for kv in client.range(b"0", b"1").kvs] == [value(number) for number in range(100)]
@@ -104,7 +104,7 @@ def test_a_restored_store_is_as_large_as_the_first(client: StoreClient, shelf: C
     client.delete(b"1", b"2")
     client.compact(client.revision)
     client.store.space.prune(100)
-    restored = StoreMachine(lambda: Recent(shelf, recent_bytes=1, chunk_bytes=5_000))
+    restored = StoreMachine(lambda: RecentRecords(shelf, recent_bytes=1, chunk_bytes=5_000))
     restored.restore(client.store.snapshot())
     assert restored.space.size == client.store.space.size
 
@@ -112,7 +112,7 @@ def test_a_restored_store_is_as_large_as_the_first(client: StoreClient, shelf: C
 def test_half_of_the_open_files_stay_for_others(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr(resource, "getrlimit", lambda _: (16, 16))
     shelf = CountedShelf(tmp_path)
-    client = StoreClient(StoreMachine(lambda: Recent(shelf, recent_bytes=10_000, chunk_bytes=5_000)))
+    client = StoreClient(StoreMachine(lambda: RecentRecords(shelf, recent_bytes=10_000, chunk_bytes=5_000)))
     for number in range(100):
         client.put(b"%03d" % number, value(number))
     assert len(shelf.sizes) == 8

@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from component_base.varints import sized
-from etcd_raft.ports import EtcdError
+from etcd_raft.interfaces import EtcdError
 from etcd_raft.store.lease.table import LeaseTable
 from etcd_raft.store.mvcc import swap, transaction
 from etcd_raft.store.mvcc.keyspace import Keyspace

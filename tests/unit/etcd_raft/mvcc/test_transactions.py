@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from etcd_raft.ports import EtcdError
+from etcd_raft.interfaces import EtcdError
 from skiff_pb.etcd import rpc_pb2
 from tests.unit.etcd_raft.mvcc.store_client import StoreClient
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping, Sequence
 
-from etcd_raft.ports import AppliedEntry, LeadershipCallback, Member, Waiter
+from etcd_raft.interfaces import AppliedEntry, LeadershipCallback, Member, Waiter
 from etcd_raft.store.machine import StoreMachine
 
 

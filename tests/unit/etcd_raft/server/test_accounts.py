@@ -13,17 +13,17 @@ import pytest
 from component_base.pki import CertificateAuthority
 from component_base.rng import seeded
 from component_base.rpc import Code, RpcError
-from etcd_raft.front.server.access import Access, StoreLimits
+from etcd_raft.front.server.access import ServiceBackend, StoreLimits
 from etcd_raft.front.server.auth import AuthService
 from etcd_raft.front.server.cluster import ClusterService
 from etcd_raft.front.server.kv import KvService
 from etcd_raft.front.server.lease import LeaseService
 from etcd_raft.front.server.maintenance import MaintenanceService
 from etcd_raft.front.server.watch import WatchService
-from etcd_raft.ports import EtcdError
+from etcd_raft.interfaces import EtcdError
 from etcd_raft.store import requests
 from etcd_raft.store.auth.accounts import READ, WRITE, Caller
-from etcd_raft.store.auth.credentials import TOKEN_SECONDS, Tokens, hash_password, is_password
+from etcd_raft.store.auth.credentials import TOKEN_SECONDS, SimpleTokens, hash_password, verify_password
 from etcd_raft.store.lease.expiry import LeaseClock
 from etcd_raft.store.machine import StoreMachine
 from skiff_pb.etcd import rpc_pb2
@@ -37,8 +37,8 @@ class Member:
     def __init__(self) -> None:
         self.store = StoreMachine()
         self.clock = ManualClock()
-        access = Access(
-            SingleNode(self.store), self.store, StoreLimits(), Tokens(self.store.accounts, self.clock, seeded(1))
+        access = ServiceBackend(
+            SingleNode(self.store), self.store, StoreLimits(), SimpleTokens(self.store.accounts, self.clock, seeded(1))
         )
         self.auth = AuthService(access, seeded(1))
         self.kv = KvService(access)
@@ -201,7 +201,7 @@ async def test_rights_that_were_taken_away_do_not_slip_through_the_log(member: M
     client = StoreClient(member.store)
     caller = Caller("ann", member.store.accounts.revision)
     late = requests.entry(
-        requests.AsUser(caller.user, caller.revision, requests.entry(rpc_pb2.PutRequest(key=b"/a/1")))
+        requests.AuthenticatedRequest(caller.user, caller.revision, requests.entry(rpc_pb2.PutRequest(key=b"/a/1")))
     )
     await member.auth.user_revoke_role(rpc_pb2.AuthUserRevokeRoleRequest(name="ann", role="part"), root)
     with pytest.raises(EtcdError, match="revision of auth store is old"):
@@ -230,9 +230,9 @@ async def test_certificates_name_users_only_if_that_is_wanted(member: Member) ->
     context = Context()
     context.peer_certificate = CertificateAuthority.create("ca").issue("ann").certificate
     for is_wanted in (True, False):
-        tokens = Tokens(member.store.accounts, member.clock, seeded(1))
+        tokens = SimpleTokens(member.store.accounts, member.clock, seeded(1))
         limits = StoreLimits(certificates_name_users=is_wanted)
-        caller = Access(SingleNode(member.store), member.store, limits, tokens).caller(context)
+        caller = ServiceBackend(SingleNode(member.store), member.store, limits, tokens).caller(context)
         assert (caller is not None and caller.user == "ann") is is_wanted
 
 
@@ -308,9 +308,9 @@ def test_passwords_are_salted_hashes() -> None:
     rng = seeded(1)
     first, second = hash_password("secret", rng), hash_password("secret", rng)
     assert first != second
-    assert is_password("secret", first)
-    assert not is_password("Secret", first)
-    assert not is_password("", "")
+    assert verify_password("secret", first)
+    assert not verify_password("Secret", first)
+    assert not verify_password("", "")
 
 
 async def test_an_unknown_user_costs_one_hash_and_does_not_hold_up_the_member(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -8,15 +8,15 @@ from collections.abc import AsyncIterator
 import pytest
 
 from component_base.http2.channel import Http2Channel
-from component_base.http2.host import Http2Host
+from component_base.http2.host import GrpcServer
 from component_base.rng import seeded
 from component_base.rpc import Code, RpcError, RpcService
 from etcd_raft.front.server import services
-from etcd_raft.ports import Member
+from etcd_raft.interfaces import Member
 from etcd_raft.store import requests
-from etcd_raft.store.corruption import CorruptionWatch, hashed
+from etcd_raft.store.corruption import CorruptionChecker, hashed
 from etcd_raft.store.machine import CORRUPT, StoreMachine
-from etcd_raft.transport.questions import PEER_STORE, PeerQuestions
+from etcd_raft.transport.peer_queries import PEER_STORE, PeerQueries
 from skiff_pb.etcd import rpc_pb2
 from tests.manual_clock import ManualClock
 from tests.unit.etcd_raft.server.single_node import SingleNode
@@ -43,14 +43,14 @@ class Pair:
         self.clock = ManualClock()
         self.members: list[Member] = []
         self.nodes = [Half(1, self.members), Half(2, self.members)]
-        self.peers = [PeerQuestions(node, None) for node in self.nodes]
-        self.hosts: list[Http2Host] = []
+        self.peers = [PeerQueries(node, None) for node in self.nodes]
+        self.hosts: list[GrpcServer] = []
         self.channels: list[Http2Channel] = []
 
     async def start(self) -> None:
         for node, peers in zip(self.nodes, self.peers, strict=True):
             hosted = services(node, node.store, self.clock, seeded(1), None, peers)
-            host = Http2Host([*hosted, RpcService(PEER_STORE, peers)])
+            host = GrpcServer([*hosted, RpcService(PEER_STORE, peers)])
             port = host.add_listener("127.0.0.1:0")
             await host.start()
             self.hosts.append(host)
@@ -81,7 +81,7 @@ def put(key: bytes, value: bytes) -> bytes:
 
 
 async def test_a_member_that_differs_is_named_and_nothing_is_written_any_more(pair: Pair) -> None:
-    watch = CorruptionWatch(pair.nodes[0], pair.nodes[0].store, pair.peers[0], pair.clock, 10.0)
+    watch = CorruptionChecker(pair.nodes[0], pair.nodes[0].store, pair.peers[0], pair.clock, 10.0)
     await pair.both(put(b"k", b"v"))
     assert await watch.differing() == []
     await pair.nodes[0].propose(put(b"k", b"right"))
@@ -109,7 +109,7 @@ async def test_a_member_that_differs_is_named_and_nothing_is_written_any_more(pa
 
 
 async def test_members_that_were_compacted_differently_are_not_compared(pair: Pair) -> None:
-    watch = CorruptionWatch(pair.nodes[0], pair.nodes[0].store, pair.peers[0], pair.clock, 10.0)
+    watch = CorruptionChecker(pair.nodes[0], pair.nodes[0].store, pair.peers[0], pair.clock, 10.0)
     for value in (b"1", b"2", b"3"):
         await pair.both(put(b"k", value))
     await pair.nodes[0].propose(requests.entry(rpc_pb2.CompactionRequest(revision=3)))

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from component_base.http2.channel import Http2Channel
-from component_base.http2.host import Http2Host
+from component_base.http2.host import GrpcServer
 from component_base.rng import seeded
 from component_base.rpc import Code, RpcError
 from etcd_raft.front.server import services
@@ -32,7 +32,7 @@ def machine() -> StoreMachine:
 @pytest.fixture
 async def channel(machine: StoreMachine) -> AsyncIterator[Http2Channel]:
     clock = ManualClock()
-    host = Http2Host(services(SingleNode(machine), machine, clock, seeded(1)))
+    host = GrpcServer(services(SingleNode(machine), machine, clock, seeded(1)))
     port = host.add_listener("127.0.0.1:0")
     await host.start()
     channel = Http2Channel(f"127.0.0.1:{port}")

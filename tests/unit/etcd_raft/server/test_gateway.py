@@ -11,10 +11,10 @@ from typing import Any
 import httpx
 import pytest
 
-from component_base.http2.host import Http2Host
+from component_base.http2.host import GrpcServer
 from component_base.http2.plain import not_found
 from component_base.rng import seeded
-from etcd_raft.front.browsers import Browsers
+from etcd_raft.front.cors import CorsPolicy
 from etcd_raft.front.server import services
 from etcd_raft.front.server.gateway import Gateway
 from etcd_raft.store.machine import StoreMachine
@@ -30,7 +30,7 @@ def b64(text: str) -> str:
 @dataclass
 class Store:
     client: httpx.AsyncClient
-    host: Http2Host
+    host: GrpcServer
 
     async def post(self, path: str, content: Any, **headers: str) -> tuple[int, Any]:
         text = content if isinstance(content, str) else json.dumps(content)
@@ -42,9 +42,9 @@ class Store:
 async def store() -> AsyncIterator[Store]:
     machine, clock = StoreMachine(), ManualClock()
     hosted = services(SingleNode(machine), machine, clock, seeded(1))
-    host = Http2Host(hosted, max_message_bytes=100_000)
+    host = GrpcServer(hosted, max_message_bytes=100_000)
     gateway = Gateway(hosted, host, lambda: machine.accounts.is_enabled, not_found)
-    host.plain = Browsers(("https://good",), ("127.0.0.1",)).guard(gateway.answer)
+    host.plain = CorsPolicy(("https://good",), ("127.0.0.1",)).guard(gateway.answer)
     port = host.add_listener("127.0.0.1:0")
     await host.start()
     async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}", trust_env=False) as client:

@@ -8,11 +8,11 @@ from collections.abc import AsyncIterator
 import pytest
 
 from component_base.rng import seeded
-from etcd_raft.front.server.access import Access, StoreLimits
+from etcd_raft.front.server.access import ServiceBackend, StoreLimits
 from etcd_raft.front.server.lease import LeaseService, Lessor
-from etcd_raft.ports import AppliedEntry, EtcdError
+from etcd_raft.interfaces import AppliedEntry, EtcdError
 from etcd_raft.store import requests
-from etcd_raft.store.auth.credentials import Tokens
+from etcd_raft.store.auth.credentials import SimpleTokens
 from etcd_raft.store.lease.expiry import LeaseClock
 from etcd_raft.store.machine import StoreMachine
 from skiff_pb.etcd import rpc_pb2
@@ -26,7 +26,9 @@ class Member:
         self.store = store or StoreMachine()
         self.clock = ManualClock()
         self.node = SingleNode(self.store)
-        access = Access(self.node, self.store, StoreLimits(), Tokens(self.store.accounts, self.clock, seeded(1)))
+        access = ServiceBackend(
+            self.node, self.store, StoreLimits(), SimpleTokens(self.store.accounts, self.clock, seeded(1))
+        )
         self.leases = LeaseClock(self.store.leases, self.clock)
         self.service = LeaseService(access, self.leases, seeded(1))
         self.lessor = Lessor(access, self.leases, self.clock)

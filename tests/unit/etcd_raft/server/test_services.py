@@ -12,13 +12,13 @@ from typing import Any
 import pytest
 
 from component_base.http2.channel import Http2Channel
-from component_base.http2.host import Http2Host
+from component_base.http2.host import GrpcServer
 from component_base.rng import seeded
 from component_base.rpc import Code, RpcError
 from etcd_raft.backup import saved
-from etcd_raft.backup.saved import SavedError
+from etcd_raft.backup.saved import SnapshotFileError
 from etcd_raft.front.server import StoreLimits, services
-from etcd_raft.ports import AppliedEntry
+from etcd_raft.interfaces import AppliedEntry
 from etcd_raft.store import requests
 from etcd_raft.store.machine import StoreMachine
 from skiff_pb.etcd import health_pb2, rpc_pb2
@@ -29,7 +29,7 @@ SERVICES = rpc_pb2.DESCRIPTOR.services_by_name
 
 
 class Connected:
-    def __init__(self, node: SingleNode, host: Http2Host, channel: Http2Channel, clock: ManualClock) -> None:
+    def __init__(self, node: SingleNode, host: GrpcServer, channel: Http2Channel, clock: ManualClock) -> None:
         self.host = host
         self.node = node
         self.channel = channel
@@ -55,7 +55,7 @@ async def store() -> AsyncIterator[Connected]:
     node = SingleNode(machine)
     limits = StoreLimits(quota_bytes=20_000, max_txn_ops=4, max_request_bytes=10_000, watch_progress_seconds=5)
     limits = replace(limits, patient_prefix=b"/leases/")
-    host = Http2Host(services(node, machine, clock, seeded(1), limits))
+    host = GrpcServer(services(node, machine, clock, seeded(1), limits))
     port = host.add_listener("127.0.0.1:0")
     await host.start()
     channel = Http2Channel(f"127.0.0.1:{port}")
@@ -401,10 +401,10 @@ async def test_a_saved_snapshot_can_be_read_and_carries_its_own_checksum(
     saved.main([str(file)])
     assert capsys.readouterr().out == f"revision 21, 20 keys, hash {status.hash}, {len(fetched)} bytes\n"
     file.write_bytes(fetched[:100] + b"x" + fetched[101:])
-    with pytest.raises(SavedError, match="damaged"):
+    with pytest.raises(SnapshotFileError, match="damaged"):
         saved.read(file, 0)
     file.write_bytes(fetched[:512])
-    with pytest.raises(SavedError, match="incomplete"):
+    with pytest.raises(SnapshotFileError, match="incomplete"):
         saved.read(file, 0)
 
 

@@ -14,11 +14,11 @@ from component_base.pki import CertificateAuthority
 from component_base.rng import seeded
 from component_base.rpc import Code, RpcError
 from etcd_raft.front import settings
-from etcd_raft.front.server.access import Access, StoreLimits
+from etcd_raft.front.server.access import ServiceBackend, StoreLimits
 from etcd_raft.front.server.auth import AuthService
 from etcd_raft.front.server.kv import KvService
-from etcd_raft.ports import EtcdError
-from etcd_raft.store.auth.signed import SignedTokens, SigningError, SigningOptions, parse_token_flag
+from etcd_raft.interfaces import EtcdError
+from etcd_raft.store.auth.jwt_tokens import SignedTokens, SigningError, SigningOptions, parse_token_flag
 from etcd_raft.store.machine import StoreMachine
 from skiff_pb.etcd import rpc_pb2
 from tests.manual_clock import ManualClock
@@ -162,7 +162,7 @@ def test_the_flag(capsys: pytest.CaptureFixture[str]) -> None:
 async def test_users_of_a_member_that_signs(pair: tuple[Path, Path]) -> None:
     """As in etcd, every change of users or roles ends all tokens, since each token names the revision of the table."""
     store, clock = StoreMachine(), ManualClock(START)
-    access = Access(
+    access = ServiceBackend(
         SingleNode(store), store, StoreLimits(), SignedTokens(SigningOptions("ES256", None, pair[0]), clock)
     )
     auth, kv, nobody = AuthService(access, seeded(1)), KvService(access), Context()

@@ -9,12 +9,12 @@ import pytest
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
-from apimachinery.patch import managed
+from apimachinery.patch import managed_fields
 from apimachinery.patch.apply import apply, decode
-from apimachinery.patch.type_check import complaints
+from apimachinery.patch.type_check import schema_errors
 from apimachinery.resources import ResourceInfo
-from apimachinery.schema.nodes import DecodeError, Findings
-from kinds import writing
+from apimachinery.schema.nodes import DecodeError, DecodeReport
+from kinds import write_strategy
 from kinds.custom.schema import INT_OR_STRING
 from kinds.custom.version import CustomVersion
 
@@ -29,7 +29,7 @@ def kind(**spec: Obj) -> CustomVersion:
 
 def spec(version: CustomVersion, **given: Any) -> tuple[Obj, list[str]]:
     """The spec after pruning and defaulting, and its unknown fields."""
-    findings = Findings()
+    findings = DecodeReport()
     obj = version.prune({"apiVersion": "example.com/v1", "kind": "Thing", "metadata": {}, "spec": given}, findings)
     version.default(obj)
     found: Obj = obj["spec"]
@@ -71,7 +71,7 @@ def test_maps_prune_their_values() -> None:
 def test_the_given_object_is_left_alone() -> None:
     given = {"apiVersion": "example.com/v1", "kind": "Thing", "metadata": {}, "spec": {"deep": {"x": [1]}, "no": 1}}
     version = kind(deep={**OBJECT, "x-kubernetes-preserve-unknown-fields": True})
-    copy = version.prune(given, Findings())
+    copy = version.prune(given, DecodeReport())
     copy["spec"]["deep"]["x"].append(2)
     assert given["spec"] == {"deep": {"x": [1]}, "no": 1}
 
@@ -148,7 +148,7 @@ def test_a_version_without_schema_knows_only_metadata() -> None:
 
 
 def spec_less(version: CustomVersion) -> Obj:
-    return version.prune({"apiVersion": "example.com/v1", "kind": "Thing", "metadata": {}, "spec": {}}, Findings())
+    return version.prune({"apiVersion": "example.com/v1", "kind": "Thing", "metadata": {}, "spec": {}}, DecodeReport())
 
 
 def test_whole_numbers_are_kept_without_a_fraction_as_clients_read_them_into_integers() -> None:
@@ -161,9 +161,9 @@ def test_scalars_of_the_wrong_kind_cannot_be_applied() -> None:
     """Upstream reports this before it looks at owners of fields; a string with a format may be any scalar there."""
     texts = {"name": {"type": "string"}, "day": {"type": "string", "format": "date"}}
     typed = kind(**texts, size={"type": "integer"}, on={"type": "boolean"}, port={INT_OR_STRING: True}).typed
-    assert not complaints({"spec": {"name": "a", "day": 5, "size": 1.5, "on": True, "port": "x"}}, typed)
+    assert not schema_errors({"spec": {"name": "a", "day": 5, "size": 1.5, "on": True, "port": "x"}}, typed)
     wrong = {"name": 5, "day": [], "size": "x", "on": "y"}
-    found = [complaints({"spec": {name: value}}, typed) for name, value in wrong.items()]
+    found = [schema_errors({"spec": {name: value}}, typed) for name, value in wrong.items()]
     assert found == [
         ".spec.name: expected string, got 5",
         ".spec.day: expected any scalar, got []",
@@ -203,7 +203,7 @@ def test_parts_without_a_schema_have_owners_of_their_own_unless_they_are_atomic(
 
     old = apply(info, None, thing(values={"ingress": False}, whole={"a": 1}), "a", False, "2026-01-01T00:00:01Z")
     new = thing(values={"ingress": {"host": "x"}}, whole={"a": 1})
-    managed.update(info, old, new, "b", "2026-01-01T00:00:02Z")
+    managed_fields.update(info, old, new, "b", "2026-01-01T00:00:02Z")
     for part, field in (
         ({"values": {"ingress": {"host": "y"}}}, r'"b" using example.com/v1: \.spec\.values\.ingress\.host'),
         ({"whole": {"b": 2}}, r'"a": \.spec\.whole'),
@@ -231,7 +231,7 @@ def test_one_is_another_value_than_true() -> None:
         apply(info, old, changed, "b", False, "2026-01-01T00:00:02Z")
     old["metadata"]["generation"] = 1
     new = apply(info, old, changed, "a", False, "2026-01-01T00:00:02Z")
-    writing.prepare_update(info, new, old)
+    write_strategy.prepare_update(info, new, old)
     assert new["metadata"]["generation"] == 2
 
 

@@ -11,8 +11,8 @@ from apimachinery.cel import values
 from apimachinery.fields import Path
 from kinds.apiextensions.custom_resource_definition.schemas import validation
 from kinds.custom.rules.compiled import RuleNode
-from kinds.custom.rules.declared import escape
-from kinds.custom.rules.walk import walk
+from kinds.custom.rules.decl_types import escape
+from kinds.custom.rules.evaluate import walk
 from kinds.custom.schema import Schema
 from kinds.custom.validate import ABSENT
 

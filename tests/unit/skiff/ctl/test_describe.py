@@ -9,8 +9,8 @@ import pytest
 from skiff.ctl.commands.describe import describer
 from skiff.ctl.commands.rollout import progress
 from skiff.ctl.commands.tree import drawn
-from skiff.ctl.describe.pieces import Around
-from skiff.ctl.failures import Failure
+from skiff.ctl.describe.sections import RelatedObjects
+from skiff.ctl.failures import CommandError
 from skiff.ctl.printing.columns import aligned
 
 NOW = 1767322800.0  # 2026-01-02T03:00:00Z
@@ -29,7 +29,7 @@ def pod(**status: Any) -> dict[str, Any]:
 
 
 def described(kind: str, group: str, obj: dict[str, Any], **around: Any) -> list[str]:
-    return [line.rstrip() for line in aligned(describer(kind, group)(obj, Around(NOW, **around)))]
+    return [line.rstrip() for line in aligned(describer(kind, group)(obj, RelatedObjects(NOW, **around)))]
 
 
 def test_a_pod() -> None:
@@ -138,9 +138,9 @@ def test_how_far_a_rollout_is(obj: dict[str, Any], line: str, done: bool) -> Non
 
 def test_a_rollout_that_never_ends() -> None:
     stuck = deployment(conditions=[{"type": "Progressing", "reason": "ProgressDeadlineExceeded"}])
-    with pytest.raises(Failure, match="exceeded its progress deadline"):
+    with pytest.raises(CommandError, match="exceeded its progress deadline"):
         progress(stuck)
-    with pytest.raises(Failure, match="no status viewer"):
+    with pytest.raises(CommandError, match="no status viewer"):
         progress({"kind": "Pod", "metadata": {"name": "x", "generation": 1}})
 
 

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from skiff.ctl.commands.history import changes, writer
-from skiff.ctl.failures import Failure
-from skiff.ctl.past import time_of
+from skiff.ctl.failures import CommandError
+from skiff.ctl.object_history import time_of
 
 NOW = datetime(2026, 1, 31, 12, 0, 0).astimezone().timestamp()
 
@@ -23,7 +23,7 @@ def test_times_are_past(text: str, before: int) -> None:
 
 def test_dates() -> None:
     assert time_of("2026-01-31T14:05:00Z", NOW) == time_of("2026-01-31T15:05:00+01:00", NOW) == 1769868300
-    with pytest.raises(Failure, match="is no time"):
+    with pytest.raises(CommandError, match="is no time"):
         time_of("2026-31-01", NOW)
 
 

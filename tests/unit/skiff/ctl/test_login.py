@@ -12,8 +12,8 @@ import yaml
 
 from apimachinery import timestamps
 from apimachinery.errors import StatusError
+from kubeclient.exec_credentials import ExecAuthClient
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError, document
-from kubeclient.login import UserClient
 from skiff.ctl.session import Flags, Session
 from tests.manual_clock import ManualClock
 
@@ -45,7 +45,7 @@ def credential(**status: str) -> dict[str, Any]:
 def chosen(path: Path, **flags: Any) -> KubeConfig:
     """The configuration that requests use."""
     nowhere = httpx.MockTransport(lambda _: httpx.Response(503))
-    client = UserClient(Session(Flags(kubeconfig=str(path), **flags)).config, transport=nowhere)
+    client = ExecAuthClient(Session(Flags(kubeconfig=str(path), **flags)).config, transport=nowhere)
     return asyncio.run(client.fresh())
 
 
@@ -72,7 +72,7 @@ async def test_it_is_asked_again_for_what_has_expired_or_is_refused(tmp_path: Pa
         return httpx.Response(200 if seen[-1] == good else 401, json={})
 
     config = Session(Flags(kubeconfig=str(kubeconfig(tmp_path, credential(token="t-1"))))).config
-    async with UserClient(config, clock=clock, transport=httpx.MockTransport(serve)) as client:
+    async with ExecAuthClient(config, clock=clock, transport=httpx.MockTransport(serve)) as client:
         await client.get("/version")
         kubeconfig(tmp_path, credential(token="t-2", expirationTimestamp=timestamps.format(clock.now() + 60)))
         await client.get("/version")

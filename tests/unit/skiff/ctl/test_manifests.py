@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from skiff.ctl.failures import Failure, Failures
+from skiff.ctl.failures import CommandError, ErrorCollector
 from skiff.ctl.manifests import load
 
 
@@ -30,7 +30,7 @@ def test_what_is_wrong_in_one_file_keeps_no_other_from_being_read(
         ("d", "apiVersion: v1\nkind: D"),
     ):
         (tmp_path / f"{name}.yaml").write_text(text)
-    failures = Failures()
+    failures = ErrorCollector()
     assert [one["kind"] for _, one in load([str(tmp_path)], failures=failures)] == ["C", "D"]
     said = capsys.readouterr().err
     assert failures.met
@@ -43,10 +43,10 @@ def test_a_folder_for_kustomize_is_built(tmp_path: Path, monkeypatch: pytest.Mon
     (tmp_path / "kustomization.yaml").write_text("{namePrefix: test-, resources: [web.yaml]}")
     ((_, found),) = load([], kustomize=str(tmp_path))
     assert found["metadata"]["name"] == "test-web"
-    with pytest.raises(Failure, match="elsewhere"):
+    with pytest.raises(CommandError, match="elsewhere"):
         load([], kustomize=str(tmp_path / "elsewhere"))
     monkeypatch.setenv("PATH", str(tmp_path))
-    with pytest.raises(Failure, match="install one of them"):
+    with pytest.raises(CommandError, match="install one of them"):
         load([], kustomize=str(tmp_path))
 
 
@@ -58,5 +58,5 @@ def test_json_objects_may_follow_each_other(tmp_path: Path) -> None:
         file.write_text(text + end)
         assert [one["kind"] for _, one in load([str(file)])] == list(kinds)
     file.write_text(text + '{"kind": ')
-    with pytest.raises(Failure, match="error parsing"):
+    with pytest.raises(CommandError, match="error parsing"):
         load([str(file)])

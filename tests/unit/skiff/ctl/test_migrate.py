@@ -10,7 +10,7 @@ import pytest
 
 from skiff.ctl.__main__ import run
 from skiff.ctl.commands import migrate as command
-from skiff.ctl.gateways import migrate
+from skiff.ctl.ingress_to_gateway import migrate
 
 FRONT = {"name": "front", "namespace": "default"}
 SERVICE = {

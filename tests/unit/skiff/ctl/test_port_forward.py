@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from cri_shim.streaming.channels import WantedChannels
+from cri_shim.streaming.channels import RequestedStreams
 from cri_shim.streaming.server import StreamingServer
 from serving.byte_streams import Connection
 from serving.streaming.pipes import reset
@@ -35,7 +35,7 @@ async def forwarded(directory: Path) -> AsyncIterator[list[Connection]]:
     connect = partial(asyncio.open_connection, *listener.sockets[0].getsockname())
     server = StreamingServer(Mock(connect=lambda *_: connect()), ManualClock())
     await server.start("127.0.0.1", 0)
-    url = urlsplit(server.issue("portforward", "pod", WantedChannels(False, False, False, False), ports=[80]))
+    url = urlsplit(server.issue("portforward", "pod", RequestedStreams(False, False, False, False), ports=[80]))
     session = session_for(url.port or 0, directory)
     async with asyncio.timeout(SECONDS), asyncio.TaskGroup() as group:
         client = await connect()
@@ -91,5 +91,5 @@ async def test_only_streams_keep_a_connection_through_the_proxy(offer: str, conn
     """What follows on a connection is neither checked nor gets credentials."""
     reader = asyncio.StreamReader()
     reader.feed_data(f"GET / HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: {offer}\r\n\r\n".encode())
-    _, _, headers = await port_forward.asked(reader)
+    _, _, headers = await port_forward.read_request_head(reader)
     assert headers[b"connection"] == connection

@@ -9,12 +9,12 @@ import yaml
 
 from apimachinery.schema import yaml_body
 from kubeclient.discovery import Resource
-from skiff.ctl.failures import Failure
+from skiff.ctl.failures import CommandError
 from skiff.ctl.printing.columns import Columns, aligned
 from skiff.ctl.printing.documents import list_of, to_json, to_kyaml, to_yaml, without_managed_fields
 from skiff.ctl.printing.go_template import GoTemplate
 from skiff.ctl.printing.server_table import TablePrinter, sort_key
-from skiff.ctl.printing.template import CustomColumns, Template
+from skiff.ctl.printing.template import CustomColumns, JSONPathTemplate
 
 #: The flags of a simple `get`.
 PLAIN: dict[str, Any] = {"output": "", "label_columns": ()}
@@ -140,13 +140,13 @@ def test_managed_fields_are_left_out_everywhere() -> None:
     ],
 )
 def test_jsonpath_templates(template: str, shown: str) -> None:
-    assert Template(template).render(DOCUMENT) == shown
+    assert JSONPathTemplate(template).render(DOCUMENT) == shown
 
 
 @pytest.mark.parametrize("template", ["{.a", "{range .items[*]}", "{end}", "{.a[}"])
 def test_what_is_no_template_is_refused(template: str) -> None:
     with pytest.raises(ValueError):
-        Template(template)
+        JSONPathTemplate(template)
 
 
 def test_custom_columns() -> None:
@@ -244,13 +244,16 @@ def test_invalid_go_templates_are_refused(template: str, complaint: str) -> None
     ],
 )
 def test_go_templates_that_do_not_fit_say_why(template: str, complaint: str) -> None:
-    with pytest.raises(Failure, match=complaint):
+    with pytest.raises(CommandError, match=complaint):
         GoTemplate(template).render(DOCUMENT)
 
 
 def test_a_strict_template_names_what_an_object_lacks() -> None:
-    for template, said in ((Template("{.none}", True), "none is not found"), (GoTemplate("{{.none}}", True), '"none"')):
-        with pytest.raises((ValueError, Failure), match=said):
+    for template, said in (
+        (JSONPathTemplate("{.none}", True), "none is not found"),
+        (GoTemplate("{{.none}}", True), '"none"'),
+    ):
+        with pytest.raises((ValueError, CommandError), match=said):
             template.render(DOCUMENT)
 
 
@@ -258,5 +261,5 @@ def test_an_index_beyond_the_list_is_an_error() -> None:
     """Scripts repeat `get pods -o jsonpath={.items[0].metadata.name}` until it succeeds."""
     for template in ("{.items[2].metadata.name}", "{range .items[-3].a[*]}{end}"):
         with pytest.raises(ValueError, match="out of bounds"):
-            Template(template).render(DOCUMENT)
-    assert Template("{.nothing[0]}{.items[?(@.a[0]==1)]}{.items[-2].metadata.name}").render(DOCUMENT) == "a"
+            JSONPathTemplate(template).render(DOCUMENT)
+    assert JSONPathTemplate("{.nothing[0]}{.items[?(@.a[0]==1)]}{.items[-2].metadata.name}").render(DOCUMENT) == "a"

@@ -18,9 +18,9 @@ from websockets.typing import Subprotocol
 from kubeclient.kubeconfig import KubeConfig
 from skiff.ctl import streams
 from skiff.ctl.commands.cp import remote, unpack
-from skiff.ctl.failures import Failure
+from skiff.ctl.failures import CommandError
 from skiff.ctl.session import Flags, Session
-from skiff.ctl.streams import StreamOptions, talk
+from skiff.ctl.streams import StreamOptions, run_remote_stream
 
 
 def test_frames() -> None:
@@ -71,7 +71,9 @@ async def test_input_goes_out_and_the_code_comes_back(tmp_path: Path) -> None:
     async with serve(echo, "127.0.0.1", 0, subprotocols=[Subprotocol("v5.channel.k8s.io")]) as server:
         session = session_for(next(iter(server.sockets)).getsockname()[1], tmp_path)
         out = io.BytesIO()
-        answer = await talk(session, "/exec?command=x", StreamOptions(stdin=True), out, io.BytesIO(b"hello"))
+        answer = await run_remote_stream(
+            session, "/exec?command=x", StreamOptions(stdin=True), out, io.BytesIO(b"hello")
+        )
         await session.close()
     assert answer == (3, "command terminated with exit code 3")
     assert out.getvalue() == b"HELLO"
@@ -79,8 +81,8 @@ async def test_input_goes_out_and_the_code_comes_back(tmp_path: Path) -> None:
 
 async def test_a_server_that_is_not_there_is_said_in_one_sentence(tmp_path: Path) -> None:
     session = session_for(1, tmp_path)
-    with pytest.raises(Failure, match="unable to upgrade connection"):
-        await talk(session, "/exec", StreamOptions())
+    with pytest.raises(CommandError, match="unable to upgrade connection"):
+        await run_remote_stream(session, "/exec", StreamOptions())
     await session.close()
 
 
@@ -112,7 +114,7 @@ def test_cp_takes_the_working_folder_of_a_container(tmp_path: Path) -> None:
 async def test_a_connection_that_ends_without_an_exit_code_is_a_failure(tmp_path: Path, close_code: int) -> None:
     async with serve(lambda socket: socket.close(close_code), "127.0.0.1", 0, subprotocols=[streams.V5]) as server:
         session = session_for(next(iter(server.sockets)).getsockname()[1], tmp_path)
-        code, sentence = await talk(session, "/exec", StreamOptions())
+        code, sentence = await run_remote_stream(session, "/exec", StreamOptions())
         await session.close()
     assert code == 1
     assert sentence.startswith("the connection ended")
@@ -130,6 +132,8 @@ async def test_a_stream_outlasts_a_reader_that_pauses(tmp_path: Path, monkeypatc
     monkeypatch.setattr(streams, "connect", partial(connect, ping_interval=0.001, ping_timeout=0))
     async with serve(late, "127.0.0.1", 0, subprotocols=[streams.V5]) as server:
         session, out = session_for(next(iter(server.sockets)).getsockname()[1], tmp_path), io.BytesIO()
-        code, _ = await talk(session, "/exec?command=x", StreamOptions(stdin=True), out, io.BytesIO(b"hello"))
+        code, _ = await run_remote_stream(
+            session, "/exec?command=x", StreamOptions(stdin=True), out, io.BytesIO(b"hello")
+        )
         await session.close()
     assert (code, out.getvalue()) == (3, b"HELLO")

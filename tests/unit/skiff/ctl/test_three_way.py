@@ -11,7 +11,7 @@ from apimachinery.patch import merge_patch, strategic
 from apimachinery.schema import type_of
 from apimachinery.schema.nodes import SchemaNode
 from kinds.resources import find_kind, require
-from skiff.ctl import three_way
+from skiff.ctl import three_way_merge
 
 DEPLOYMENT = find_kind("apps", "v1", "Deployment")
 
@@ -28,7 +28,7 @@ def applied(original: Obj, modified: Obj, current: Obj) -> tuple[Obj, Obj]:
     node = type_of("apps", "v1", "Deployment")
     assert node is not None
     assert DEPLOYMENT is not None
-    patch = three_way.strategic_patch(original, modified, current, node)
+    patch = three_way_merge.strategic_patch(original, modified, current, node)
     return patch, strategic.apply(current, patch, DEPLOYMENT)
 
 
@@ -125,7 +125,7 @@ def test_the_selector_of_a_budget_is_sent_as_a_whole() -> None:
     node = type_of("policy", "v1", "PodDisruptionBudget")
     assert node is not None
     before, wanted = budget(app="web", tier="old"), budget(app="web", tier="new")
-    patch = three_way.strategic_patch(before, wanted, before, node)
+    patch = three_way_merge.strategic_patch(before, wanted, before, node)
     assert strategic.apply(before, patch, require("policy/v1", "poddisruptionbudgets")) == wanted
 
 
@@ -146,10 +146,10 @@ def test_custom_objects_merge_without_lists() -> None:
     original = {"spec": {"a": 1, "b": {"c": 1}, "l": [1]}}
     modified = {"spec": {"b": {"c": 2}, "l": [1, 2]}}
     current = {"spec": {"a": 1, "b": {"c": 1, "theirs": 1}, "l": [1]}}
-    patch = three_way.strategic_patch(original, modified, current, SchemaNode())
+    patch = three_way_merge.strategic_patch(original, modified, current, SchemaNode())
     assert patch == {"spec": {"a": None, "b": {"c": 2}, "l": [1, 2]}}
     assert merge_patch.apply(current, patch)["spec"] == {"b": {"c": 2, "theirs": 1}, "l": [1, 2]}
-    assert three_way.strategic_patch(modified, modified, modified, SchemaNode()) == {}
+    assert three_way_merge.strategic_patch(modified, modified, modified, SchemaNode()) == {}
 
 
 def test_null_for_a_custom_object_is_sent_once() -> None:
@@ -157,29 +157,31 @@ def test_null_for_a_custom_object_is_sent_once() -> None:
         {"metadata": {"creationTimestamp": None}},
         {"metadata": {"creationTimestamp": "2026-01-01T00:00:00Z"}},
     )
-    assert three_way.strategic_patch({}, file, current, SchemaNode()) == file
-    assert three_way.strategic_patch(file, file, current, SchemaNode()) == {}
+    assert three_way_merge.strategic_patch({}, file, current, SchemaNode()) == file
+    assert three_way_merge.strategic_patch(file, file, current, SchemaNode()) == {}
 
 
 def test_the_file_is_remembered_without_its_memory() -> None:
-    text = three_way.remembered(deployment(a="<&>"))["metadata"]["annotations"][three_way.LAST_APPLIED]
+    text = three_way_merge.with_last_applied(deployment(a="<&>"))["metadata"]["annotations"][
+        three_way_merge.LAST_APPLIED
+    ]
     assert r'"a":"\u003c\u0026\u003e"' in text
-    once = three_way.remembered(deployment(replicas=1))
-    assert three_way.remembered(once) == once
-    remembered = three_way.last_applied(once)
+    once = three_way_merge.with_last_applied(deployment(replicas=1))
+    assert three_way_merge.with_last_applied(once) == once
+    remembered = three_way_merge.last_applied(once)
     assert remembered is not None
     assert remembered["spec"] == {"replicas": 1}
-    assert once["metadata"]["annotations"][three_way.LAST_APPLIED].endswith("}\n")
+    assert once["metadata"]["annotations"][three_way_merge.LAST_APPLIED].endswith("}\n")
 
 
 @pytest.mark.parametrize("metadata", [{}, {"annotations": {}}])
 def test_what_was_never_applied_is_remembered_as_nothing(metadata: Obj) -> None:
-    assert three_way.last_applied({"metadata": metadata}) is None
+    assert three_way_merge.last_applied({"metadata": metadata}) is None
 
 
 def test_true_is_not_one() -> None:
     before, wanted = {"spec": {"a": 1, "l": [{"b": False}]}}, {"spec": {"a": True, "l": [{"b": 0}]}}
-    assert three_way.strategic_patch(before, wanted, before, SchemaNode()) == wanted
+    assert three_way_merge.strategic_patch(before, wanted, before, SchemaNode()) == wanted
 
 
 @pytest.mark.parametrize(("old", "new"), [("UT", "U"), ("UT", "T"), ("T", "UT"), ("U", "UT"), ("UT", "TU"), ("UT", "")])

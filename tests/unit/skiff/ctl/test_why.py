@@ -49,7 +49,7 @@ def event(reason: str, message: str) -> dict[str, Any]:
 
 def cause(pod: dict[str, Any], *warnings: dict[str, Any]) -> str:
     """As the command chooses it."""
-    words, container = min(causes.troubles(pod, warnings, NOW), key=lambda one: causes.rank(one[0]))
+    words, container = min(causes.pod_problems(pod, warnings, NOW), key=lambda one: causes.rank(one[0]))
     return causes.sentence(words, causes.about(pod, container))
 
 
@@ -106,14 +106,14 @@ def test_restarts_are_forgiven_after_a_while() -> None:
     def again(at: str) -> dict[str, Any]:
         return pod({"state": {"running": {}}, "lastState": ended(1, at=at)}, is_ready=True)
 
-    assert causes.troubles(again("02:45"), (), NOW) == []
+    assert causes.pod_problems(again("02:45"), (), NOW) == []
     assert "exit code 1" in cause(again("02:55"))
 
 
 @pytest.mark.parametrize(("code", "reason"), [(255, "Unknown"), (137, "ContainerStatusUnknown")])
 def test_a_container_that_stopped_with_its_node_has_not_crashed(code: int, reason: str) -> None:
     again = pod({"state": {"running": {}}, "lastState": ended(code, reason)}, is_ready=True)
-    assert causes.troubles(again, (), NOW) == []
+    assert causes.pod_problems(again, (), NOW) == []
     assert cause(pod(crashing(code, reason))).startswith("container web was lost when node n1 or its runtime stopped")
 
 
@@ -153,14 +153,16 @@ def test_why_no_node_takes_a_pod(more: dict[str, Any], nodes: list[dict[str, Any
     there = asking("2")
     there["spec"]["nodeName"] = "n1"
     said = "0/2 nodes are available: 1 Insufficient cpu, 1 node(s) had untolerated taint(s)"
-    words = causes.unplaced(asking("3"), said, nodes, causes.requested([there]))
+    words = causes.unschedulable_reason(asking("3"), said, nodes, causes.requested([there]))
     assert causes.sentence(words, causes.about(asking("3"))).startswith(sentence)
 
 
 def test_a_device_that_no_node_has() -> None:
     there = pod({})
     there["spec"] = {"containers": [{"name": "web", "resources": {"requests": {"example.com/gpu": "1"}}}]}
-    words = causes.unplaced(there, "0/1 nodes are available: 1 Insufficient example.com/gpu", [node("n1")], {})
+    words = causes.unschedulable_reason(
+        there, "0/1 nodes are available: 1 Insufficient example.com/gpu", [node("n1")], {}
+    )
     assert causes.sentence(words, causes.about(there)).startswith(
         "no node offers example.com/gpu; see whether the device"
     )
@@ -221,9 +223,12 @@ def test_nodes_that_a_pod_does_not_ask_for_are_not_its_trouble(more: dict[str, A
     there = pod({})
     there["spec"] = {"containers": [{"name": "web", "resources": {"requests": {"cpu": "2"}}}], **more}
     master, said = node("n1", taint="master"), "1 Insufficient cpu, 1 node(s) had untolerated taint(s)"
-    assert causes.unplaced(there, said, [master, node("n2", "1", disk="ssd")], {}).startswith("too little cpu")
+    assert causes.unschedulable_reason(there, said, [master, node("n2", "1", disk="ssd")], {}).startswith(
+        "too little cpu"
+    )
     assert (
-        causes.unplaced(there, said, [master, node("n2", taint="gpu", disk="ssd")], {}) == "taint gpu:NoSchedule on n2"
+        causes.unschedulable_reason(there, said, [master, node("n2", taint="gpu", disk="ssd")], {})
+        == "taint gpu:NoSchedule on n2"
     )
 
 
@@ -231,7 +236,7 @@ def test_a_node_that_has_never_reported_has_no_room() -> None:
     there = pod({})
     there["spec"] = {"containers": [{"name": "web", "resources": {"requests": {"cpu": "9"}}}]}
     nodes = [node("n1"), node("n2") | {"status": {}}]
-    assert causes.unplaced(there, "1 Insufficient cpu", nodes, {}) == "too little cpu: 9 wanted, 4 on n1"
+    assert causes.unschedulable_reason(there, "1 Insufficient cpu", nodes, {}) == "too little cpu: 9 wanted, 4 on n1"
 
 
 def with_sidecar(state: dict[str, Any], sidecar: dict[str, Any], phase: str) -> dict[str, Any]:
@@ -242,7 +247,7 @@ def with_sidecar(state: dict[str, Any], sidecar: dict[str, Any], phase: str) -> 
 
 def test_a_sidecar_that_is_stopped_after_the_work_has_not_crashed() -> None:
     done = with_sidecar({"state": ended(0, "Completed")}, {"state": ended(137)}, "Succeeded")
-    assert causes.troubles(done, (), NOW) == []
+    assert causes.pod_problems(done, (), NOW) == []
     failed = with_sidecar({"state": ended(3)}, {"state": ended(137)}, "Failed")
     assert cause(failed).startswith("container web ends with exit code 3")
 
@@ -263,12 +268,12 @@ def test_what_cannot_be_changed_has_to_be_made_anew() -> None:
 
 
 def test_a_container_may_wait_without_a_reason() -> None:
-    assert ("Waiting: later", "web") in causes.troubles(pod({"state": {"waiting": {"message": "later"}}}), (), NOW)
+    assert ("Waiting: later", "web") in causes.pod_problems(pod({"state": {"waiting": {"message": "later"}}}), (), NOW)
 
 
 def test_a_missing_volume_explains_why_a_lost_container_does_not_restart() -> None:
     lost = {"name": "db", "state": {"terminated": {"reason": "ContainerStatusUnknown", "exitCode": 137}}}
     restored = {"spec": {}, "status": {"phase": "Running", "containerStatuses": [lost]}}
     event = {"reason": "FailedMount", "message": 'volume "v" : path "/data/v" does not exist', "involvedObject": {}}
-    words = min((words for words, _ in causes.troubles(restored, [event], 0)), key=causes.rank)
+    words = min((words for words, _ in causes.pod_problems(restored, [event], 0)), key=causes.rank)
     assert causes.sentence(words, {"node": "a"}).startswith("the volume's directory /data/v is missing on node a; ")

@@ -11,17 +11,17 @@ import pytest
 from click.testing import CliRunner
 
 from apimachinery import errors, fields
-from kubeclient.catalog import Catalog, UnknownResource, catalog
+from kubeclient.rest_mapper import RESTMapper, UnknownResourceError, catalog
 from skiff.ctl.__main__ import root, run
-from skiff.ctl.commands.create import collected
+from skiff.ctl.command_line import normalize_arguments
+from skiff.ctl.commands.create import load_data_sources
 from skiff.ctl.commands.label import split
-from skiff.ctl.commands.nodes import changed, sorted_out
-from skiff.ctl.commands.wait import judge_of
-from skiff.ctl.failures import Failure, lines
+from skiff.ctl.commands.nodes import apply_taint_changes, filter_pods_for_drain
+from skiff.ctl.commands.wait import parse_condition
+from skiff.ctl.failures import CommandError, lines
 from skiff.ctl.manifests import documents, items, load
 from skiff.ctl.session import seconds
 from skiff.ctl.targets import parse
-from skiff.ctl.words import normal
 
 
 def entry(
@@ -38,7 +38,7 @@ def entry(
 
 
 @pytest.fixture
-def known() -> Catalog:
+def known() -> RESTMapper:
     core = [entry("pods", "Pod", "po", categories=("all",)), entry("nodes", "Node", "no", scope="Cluster")]
     core += [entry("events", "Event", "ev"), entry("services", "Service", "svc", categories=("all",))]
     apps = [entry("deployments", "Deployment", "deploy")]
@@ -64,16 +64,16 @@ def test_a_group_whose_own_server_is_down_has_no_resources() -> None:
 @pytest.mark.parametrize(
     "word", ["deploy", "deployment", "deployments", "Deployment", "deploy.apps", "deployments.v1.apps"]
 )
-def test_names_of_a_type(known: Catalog, word: str) -> None:
+def test_names_of_a_type(known: RESTMapper, word: str) -> None:
     assert known.find(word).group_resource == "deployments.apps"
     assert known.find(word).version == "v1"
 
 
-def test_a_version_may_be_named_and_the_core_group_comes_first(known: Catalog) -> None:
+def test_a_version_may_be_named_and_the_core_group_comes_first(known: RESTMapper) -> None:
     assert known.find("deployments.v1beta1.apps").path("n", "x") == "/apis/apps/v1beta1/namespaces/n/deployments/x"
     assert known.find("ev").group == ""
     assert known.find("events.events.k8s.io").group == "events.k8s.io"
-    with pytest.raises(UnknownResource, match='doesn\'t have a resource type "nothing"'):
+    with pytest.raises(UnknownResourceError, match='doesn\'t have a resource type "nothing"'):
         known.find("nothing")
 
 
@@ -87,20 +87,20 @@ def test_a_version_may_be_named_and_the_core_group_comes_first(known: Catalog) -
         (["all"], ["/api/v1/namespaces/d/pods", "/api/v1/namespaces/d/services"]),
     ],
 )
-def test_objects_that_words_mean(known: Catalog, words: list[str], meant: list[str]) -> None:
+def test_objects_that_words_mean(known: RESTMapper, words: list[str], meant: list[str]) -> None:
     assert [target.path for target in parse(words, known, "d")] == meant
 
 
 @pytest.mark.parametrize("words", [[], ["pod", "pod/a"], ["pod/"], ["pod/a/b"]])
-def test_words_that_mean_nothing(known: Catalog, words: list[str]) -> None:
-    with pytest.raises(Failure):
+def test_words_that_mean_nothing(known: RESTMapper, words: list[str]) -> None:
+    with pytest.raises(CommandError):
         parse(words, known, "d")
 
 
 def test_kubectl_s_spellings_of_flags() -> None:
     options = [click.Option(["--wait/--no-wait"]), click.Option(["--all"], is_flag=True), click.Option(["-o"])]
     given = ["-o=json", "--wait=false", "--all=true", "--all=false", "x", "--", "-o=kept"]
-    assert normal(given, options) == ["-o", "json", "--no-wait", "--all", "x", "--", "-o=kept"]
+    assert normalize_arguments(given, options) == ["-o", "json", "--no-wait", "--all", "x", "--", "-o=kept"]
 
 
 def test_mistyped_commands_and_flags(capsys: pytest.CaptureFixture[str]) -> None:
@@ -143,7 +143,7 @@ def test_failures_in_kubectl_s_words() -> None:
         "* spec.a: Required value",
         "* spec.b: Required value",
     ]
-    assert lines(Failure("so")) == ["error: so"]
+    assert lines(CommandError("so")) == ["error: so"]
     assert lines(ZeroDivisionError()) is None
 
 
@@ -165,13 +165,13 @@ def test_files_folders_and_lists(tmp_path: Path) -> None:
 
 
 def test_what_is_no_manifest() -> None:
-    with pytest.raises(Failure, match="kind not set"):
+    with pytest.raises(CommandError, match="kind not set"):
         items({"apiVersion": "v1"}, "x")
-    with pytest.raises(Failure, match="error parsing x"):
+    with pytest.raises(CommandError, match="error parsing x"):
         documents("a: [", "x")
-    with pytest.raises(Failure, match="line 5: mapping values"):
+    with pytest.raises(CommandError, match="line 5: mapping values"):
         documents("a: b\n---\nc: d\ne: f\n g: h\n", "x")
-    with pytest.raises(Failure, match='the path "/nowhere/x" does not exist'):
+    with pytest.raises(CommandError, match='the path "/nowhere/x" does not exist'):
         load(["/nowhere/x"])
 
 
@@ -183,18 +183,18 @@ def test_durations() -> None:
 
 def test_changes_of_labels() -> None:
     assert split(("pod", "x", "a=b", "c-")) == (["pod", "x"], {"a": "b", "c": None})
-    with pytest.raises(Failure):
+    with pytest.raises(CommandError):
         split(("pod/x", "a=b", "a-"))
 
 
 def test_data_of_config_maps_and_secrets(tmp_path: Path) -> None:
     (tmp_path / "f").write_bytes(b"\xff")
     (tmp_path / "env").write_text("# x\nA=1\n\nB=2=3\n")
-    found = collected(("k='v'",), (str(tmp_path / "f"), f"g={tmp_path / 'f'}"), (str(tmp_path / "env"),))
+    found = load_data_sources(("k='v'",), (str(tmp_path / "f"), f"g={tmp_path / 'f'}"), (str(tmp_path / "env"),))
     assert found == {"k": b"'v'", "f": b"\xff", "g": b"\xff", "A": b"1", "B": b"2=3"}
     assert base64.b64encode(found["f"]) == b"/w=="
-    with pytest.raises(Failure, match="already exists"):
-        collected(("a=1", "a=2"), (), ())
+    with pytest.raises(CommandError, match="already exists"):
+        load_data_sources(("a=1", "a=2"), (), ())
 
 
 def test_waiting_for_conditions_and_values() -> None:
@@ -202,24 +202,28 @@ def test_waiting_for_conditions_and_values() -> None:
         "metadata": {"generation": 2},
         "status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True", "observedGeneration": 2}]},
     }
-    assert judge_of("condition=ready")(ready)
-    assert not judge_of("condition=Ready=False")(ready)
-    assert judge_of("jsonpath={.status.phase}=Running")(ready)
-    assert judge_of("jsonpath={.status.phase}")(ready)
-    assert not judge_of("jsonpath=.status.phase=Failed")(ready)
+    assert parse_condition("condition=ready")(ready)
+    assert not parse_condition("condition=Ready=False")(ready)
+    assert parse_condition("jsonpath={.status.phase}=Running")(ready)
+    assert parse_condition("jsonpath={.status.phase}")(ready)
+    assert not parse_condition("jsonpath=.status.phase=Failed")(ready)
     ready["metadata"]["generation"] = 3
-    assert not judge_of("condition=Ready")(ready)
-    with pytest.raises(Failure):
-        judge_of("readiness")
+    assert not parse_condition("condition=Ready")(ready)
+    with pytest.raises(CommandError):
+        parse_condition("readiness")
 
 
 def test_taints() -> None:
     node = {"metadata": {"name": "n"}, "spec": {"taints": [{"key": "a", "effect": "NoSchedule"}]}}
-    assert changed(node, ["a-"], False) == ([], "untainted")
-    assert changed(node, ["b=1:NoExecute"], False)[0][1] == {"key": "b", "value": "1", "effect": "NoExecute"}
+    assert apply_taint_changes(node, ["a-"], False) == ([], "untainted")
+    assert apply_taint_changes(node, ["b=1:NoExecute"], False)[0][1] == {
+        "key": "b",
+        "value": "1",
+        "effect": "NoExecute",
+    }
     for wrong in (["a=2:NoSchedule"], ["c-"], ["a=2:Never"], ["a=2"]):
-        with pytest.raises(Failure):
-            changed(node, wrong, False)
+        with pytest.raises(CommandError):
+            apply_taint_changes(node, wrong, False)
 
 
 def test_which_pods_a_drain_moves() -> None:
@@ -228,14 +232,14 @@ def test_which_pods_a_drain_moves() -> None:
         return {"metadata": {"name": name, "namespace": "n", "ownerReferences": owners}, "spec": spec}
 
     given = {"ignore_daemonsets": True, "delete_emptydir_data": False, "force": False}
-    leaving, ignored, problems = sorted_out([pod("a", "ReplicaSet"), pod("b", "DaemonSet")], given)
+    leaving, ignored, problems = filter_pods_for_drain([pod("a", "ReplicaSet"), pod("b", "DaemonSet")], given)
     assert ([one["metadata"]["name"] for one in leaving], ignored, problems) == (["a"], ["n/b"], [])
     volumes = [{"name": "v", "emptyDir": {}}]
-    _, _, problems = sorted_out([pod("c"), pod("d", "ReplicaSet", volumes=volumes)], given)
+    _, _, problems = filter_pods_for_drain([pod("c"), pod("d", "ReplicaSet", volumes=volumes)], given)
     assert len(problems) == 2
 
 
 def test_a_flag_of_one_letter_can_be_switched_off_after_its_command() -> None:
-    above = normal(["status", "-w=false", "-n=x"], [click.Option(["-n"])])
+    above = normalize_arguments(["status", "-w=false", "-n=x"], [click.Option(["-n"])])
     assert above == ["status", "-w=false", "-n", "x"]
-    assert normal(above[1:2], [click.Option(["-w", "--watch/--no-watch"])]) == ["--no-watch"]
+    assert normalize_arguments(above[1:2], [click.Option(["-w", "--watch/--no-watch"])]) == ["--no-watch"]

@@ -1,0 +1,72 @@
+"""Caches results for objects with equal contents, such as the replicas of one template.
+
+Of a hundred pods of one template, all specs are as valid as one, and their writer owns the same fields. Results are
+kept under a digest of the part of the object on which they depend, which costs a hundredth of computing them again.
+"""
+
+from hashlib import sha256
+from typing import Any, Generic, TypeVar
+
+import orjson
+
+from component_base.free_memory import empty_at_rest
+
+T = TypeVar("T")
+SHORT = 1024
+SORTED = orjson.OPT_SORT_KEYS
+
+
+class ContentCache(Generic[T]):
+    """A cache keyed by content. Holds at most `size` entries, and evicts the older half when full."""
+
+    def __init__(self, size: int = 512) -> None:
+        self._size = size
+        self._known: dict[bytes, T] = {}
+        empty_at_rest(self.forget)
+
+    def get(self, content: bytes) -> T | None:
+        """Returns the cached result, or None. It is shared by all callers: do not mutate it."""
+        return self._known.get(_digest(content))
+
+    def keep(self, content: bytes, answer: T) -> None:
+        if len(self._known) >= self._size:
+            for old in list(self._known)[: self._size // 2]:
+                self._known.pop(old, None)  # another thread may have removed it
+        self._known[trimmed(_digest(content))] = answer
+
+    def forget(self) -> None:
+        self._known.clear()
+
+
+def same(a: Any, b: Any) -> bool:
+    """Compares JSON values: true does not equal 1, as it does in Python."""
+    if a is b or a != b:
+        return a is b
+    return type(a) is str or b"" != content(a, SORTED) == content(b, SORTED) or _same_booleans(a, b)
+
+
+def _same_booleans(a: Any, b: Any) -> bool:
+    if type(a) is dict:
+        return all(_same_booleans(value, b[name]) for name, value in a.items())
+    return all(map(_same_booleans, a, b)) if type(a) is list else isinstance(a, bool) is isinstance(b, bool)
+
+
+def _digest(content: bytes) -> bytes:
+    """Short contents are used directly as the key. Most processors have instructions for SHA-256."""
+    return content if len(content) <= SHORT else sha256(content).digest()
+
+
+def trimmed(data: bytes) -> bytes:
+    """Returns a compact copy of orjson's output for caching: the original occupies up to 13 times its length."""
+    return bytes(memoryview(data))
+
+
+def content(value: Any, option: int | None = None) -> bytes:
+    """Serializes a value to JSON for use as a cache key.
+
+    Equal bytes mean equal values in the same key order. Returns b"" if encoding fails (numbers out of range).
+    """
+    try:
+        return orjson.dumps(value, option=option)
+    except TypeError:
+        return b""

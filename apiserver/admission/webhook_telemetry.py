@@ -1,0 +1,58 @@
+"""Metrics and audit annotations for admission webhook calls, under upstream's names.
+
+Annotation keys contain the invocation round and the webhook's index.
+"""
+
+from typing import Any
+
+import orjson
+
+from apiserver.interfaces import AdmissionRequest
+from apiserver.webhooks.matching import Webhook
+from component_base.metric_types import Counter, DurationHistogram
+
+_PREFIX, _LABELS = "apiserver_admission_webhook_", ("name", "type", "operation")
+_seconds = DurationHistogram(
+    f"{_PREFIX}admission_duration_seconds",
+    "From the question to the verdict",
+    (*_LABELS, "rejected"),
+    (0.005, 0.025, 0.1, 0.5, 1.0, 2.5, 10.0, 25.0),
+)
+_requests = Counter(f"{_PREFIX}request_total", "Calls of webhooks", (*_LABELS, "code", "rejected"))
+_rejections = Counter(
+    f"{_PREFIX}rejection_count",
+    "Requests that webhooks, or their absence, ended",
+    (*_LABELS, "error_type", "rejection_code"),
+)
+failed_open = Counter(f"{_PREFIX}fail_open_count", "Requests let pass unasked", ("name", "type"))
+
+
+def observe(name: str, kind: str, operation: str, seconds: float, code: int, error_type: str) -> None:
+    """Records the metrics of one webhook call. `error_type` is the rejection's error type, or "" if it was admitted."""
+    rejected = "true" if error_type else "false"
+    _seconds.observe(seconds, name, kind, operation, rejected)
+    _requests.add(name, kind, operation, str(code), rejected)
+    if error_type:
+        _rejections.add(name, kind, operation, error_type, str(code))
+
+
+MUTATING, VALIDATING = "mutation.webhook.admission.k8s.io/", "validating.webhook.admission.k8s.io/"
+PATCH, FAILED_OPEN = "patch.webhook.admission.k8s.io/", "failed-open."
+
+
+def _place(request: AdmissionRequest, index: int) -> str:
+    return f"round_{int(request.again)}_index_{index}"
+
+
+def note_failure(request: AdmissionRequest, prefix: str, index: int, hook: Webhook) -> None:
+    """Notes that a webhook could not be called, and that its failurePolicy let the request pass."""
+    request.annotations.setdefault(f"{FAILED_OPEN}{prefix}{_place(request, index)}", hook.name)
+
+
+def note_mutation(request: AdmissionRequest, index: int, hook: Webhook, patch: bytes, changed: bool) -> None:
+    place, annotations = _place(request, index), request.annotations
+    named: dict[str, Any] = {"configuration": hook.configuration, "webhook": hook.name}
+    annotations.setdefault(f"{MUTATING}{place}", orjson.dumps({**named, "mutated": changed}).decode())
+    if changed:
+        annotation = {**named, "patch": orjson.loads(patch), "patchType": "JSONPatch"}
+        annotations.setdefault(f"{PATCH}{place}", orjson.dumps(annotation).decode())

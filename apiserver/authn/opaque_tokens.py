@@ -1,0 +1,148 @@
+"""Authenticators for static tokens, bootstrap tokens and the TokenReview webhook."""
+
+import csv
+import hashlib
+import hmac
+import logging
+import re
+from collections.abc import Sequence
+from pathlib import Path
+
+from msgspec import Struct
+
+from apiserver.authn.chain import InvalidTokenError, TokenIdentity
+from apiserver.interfaces import Objects, User
+from apiserver.webhooks.client import WebhookError
+from apiserver.webhooks.kubeconfig_client import ReviewClient
+from component_base.clock import Clock
+from component_base.ttl_cache import TtlCache
+from kinds.resources import require
+from kubeclient.contracts.bootstrap_tokens import NAMESPACE, PREFIX, SECRET_TYPE, TOKEN, read
+
+log = logging.getLogger(__name__)
+
+
+class TokenFile:
+    """Authenticates the static tokens in `--token-auth-file`, whose lines are `token,user,uid,"group1,group2"`.
+
+    Only digests are stored, so lookup time does not leak how much of a token is correct.
+    """
+
+    def __init__(self, path: str | Path) -> None:
+        """Raises FileNotFoundError, or ValueError naming file and line."""
+        self._users: dict[bytes, User] = {}
+        with Path(path).open(newline="", encoding="utf-8") as file:
+            for number, row in enumerate(csv.reader(file, skipinitialspace=True), 1):
+                if not row or row[0].startswith("#"):
+                    continue
+                self._add(row, f"{path}:{number}")
+
+    def _add(self, row: Sequence[str], where: str) -> None:
+        fields = [value.strip() for value in row]
+        if len(fields) < 3 or not fields[1]:
+            raise ValueError(f"{where}: a line needs at least the three columns token,user,uid")
+        if not fields[0]:
+            log.warning("%s: the token is empty, the line is left out", where)
+            return
+        digest = hashlib.sha256(fields[0].encode()).digest()
+        if digest in self._users:
+            log.warning("%s: the token stands in an earlier line too; this one wins", where)
+        groups = tuple(group.strip() for group in fields[3].split(",") if group.strip()) if len(fields) > 3 else ()
+        self._users[digest] = User(fields[1], groups, fields[2])
+
+    async def authenticate_token(self, token: str, audiences: Sequence[str]) -> TokenIdentity | None:
+        user = self._users.get(hashlib.sha256(token.encode()).digest())
+        return None if user is None else TokenIdentity(user, tuple(audiences))
+
+
+GROUP = re.compile(r"system:bootstrappers:[a-z0-9:-]{0,255}[a-z0-9]")
+BASE_GROUP = "system:bootstrappers"
+
+
+class BootstrapTokens:
+    """Authenticates bootstrap tokens (`abcdef.0123456789abcdef`), with which a node requests its first certificate."""
+
+    def __init__(self, objects: Objects, clock: Clock) -> None:
+        self._objects = objects
+        self._clock = clock
+        self._secrets = require("v1", "secrets")
+
+    async def authenticate_token(self, token: str, audiences: Sequence[str]) -> TokenIdentity | None:
+        match = TOKEN.fullmatch(token)
+        if match is None:
+            return None
+        identifier, password = match.groups()
+        secret = self._objects.get(self._secrets, NAMESPACE, PREFIX + identifier)
+        if secret is None or secret.get("type") != SECRET_TYPE or "deletionTimestamp" in secret["metadata"]:
+            return None
+        found = read(secret.get("data"))
+        is_right = found.identifier == identifier and hmac.compare_digest(found.secret.encode(), password.encode())
+        if not is_right or "authentication" not in found.usages or found.is_over(self._clock.now()):
+            return None
+        if not all(map(GROUP.fullmatch, found.groups)):  # others are not allowed for bootstrap tokens
+            return None
+        groups = tuple(sorted({BASE_GROUP, *found.groups}))
+        return TokenIdentity(User(f"system:bootstrap:{identifier}", groups), tuple(audiences))
+
+
+VERSIONS = ("v1", "v1beta1")
+
+
+class TokenUser(Struct, frozen=True):
+    username: str = ""
+    uid: str = ""
+    groups: tuple[str, ...] = ()
+    extra: dict[str, tuple[str, ...]] = {}
+
+
+class TokenReviewStatus(Struct, frozen=True):
+    authenticated: bool = False
+    user: TokenUser = TokenUser()
+    audiences: tuple[str, ...] = ()
+    error: str = ""
+
+
+class TokenWebhook:
+    """Authenticates tokens by sending a TokenReview to a webhook. Caches results, even rejections, for `seconds`."""
+
+    def __init__(
+        self, client: ReviewClient, version: str, audiences: Sequence[str], clock: Clock, seconds: float
+    ) -> None:
+        self._client = client
+        self._version = version
+        self._own = tuple(audiences)
+        self._seconds = seconds
+        self._known: TtlCache[TokenIdentity | InvalidTokenError] = TtlCache(clock)
+
+    async def authenticate_token(self, token: str, audiences: Sequence[str]) -> TokenIdentity | None:
+        wanted = tuple(audiences) or self._own
+        found = self._known.get((token, wanted))
+        if found is None:
+            try:
+                spec = {"token": token, **({"audiences": wanted} if wanted else {})}
+                review = {"apiVersion": f"authentication.k8s.io/{self._version}", "kind": "TokenReview", "spec": spec}
+                status = await self._client.ask(review, TokenReviewStatus)
+            except WebhookError as error:
+                # not cached: the server may recover before the next request
+                raise InvalidTokenError(str(error)) from None
+            found = review_result(status, wanted, self._own)
+            self._known.put((token, wanted), found, self._seconds)
+        if isinstance(found, InvalidTokenError):
+            raise InvalidTokenError(*found.reasons)  # the cached one would gather the frames of every request
+        return found
+
+
+def review_result(
+    status: TokenReviewStatus, wanted: tuple[str, ...], own: tuple[str, ...]
+) -> TokenIdentity | InvalidTokenError:
+    """The result of a TokenReview for the requested audiences.
+
+    If the server returns no audiences, the token is valid for this apiserver only.
+    """
+    if not status.authenticated:
+        return InvalidTokenError(status.error or "invalid bearer token")
+    shared = tuple(one for one in wanted if one in (status.audiences or own))
+    if wanted and not shared:
+        return InvalidTokenError("the token is for other audiences")
+    user = status.user
+    return TokenIdentity(User(user.username, user.groups, user.uid, user.extra), shared)

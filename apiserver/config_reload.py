@@ -1,0 +1,114 @@
+"""Hot reloading of the configuration files that flags name."""
+
+import asyncio
+import contextlib
+import hashlib
+import logging
+import socket
+from collections.abc import Awaitable, Callable
+from functools import cache
+from pathlib import Path
+from typing import TypeVar
+
+import orjson
+
+from apiserver.identity_lease import lease_name
+from component_base.clock import Clock
+from component_base.linux import watched
+from component_base.metric_types import Counter, Gauge
+from component_base.tasks import wait_at_most
+
+log = logging.getLogger(__name__)
+T = TypeVar("T")
+
+POLL_SECONDS, DEBOUNCE_SECONDS = 60.0, 1.0
+MANIFESTS = (".yaml", ".yml", ".json")
+
+
+class ReloadableFile:
+    """A configuration file or manifest directory that is reloaded on change.
+
+    A directory's `content` is a JSON object that maps file names, in order, to their text.
+    """
+
+    def __init__(self, flag: str, path: str, subject: str, clock: Clock, **labels: str) -> None:
+        """`subject` is upstream's word in the metrics, such as encryption; `labels` are theirs.
+
+        Raises OSError, or ValueError if the file is empty.
+        """
+        self._flag, self._path, self._clock = flag, Path(path), clock
+        self._metrics = _metrics(subject, tuple(labels))
+        self._labels = (*labels.values(), _hash(lease_name(socket.gethostname()).encode()))
+        self.content = self._read()
+        if not self.content:
+            raise self.refusal("the file is empty")
+        self._note("success" if labels else "")
+
+    def _read(self) -> bytes:
+        if not self._path.is_dir():
+            return self._path.read_bytes()
+        files = [one for one in sorted(self._path.iterdir()) if one.suffix.lower() in MANIFESTS and not one.is_dir()]
+        return orjson.dumps({one.name: text for one in files if (text := one.read_text(errors="replace"))})
+
+    def first(self, use: Callable[[bytes], T]) -> T:
+        """Returns `use(content)` for the initial load. Adds the flag and path to any ValueError."""
+        try:
+            return use(self.content)
+        except ValueError as error:
+            raise self.refusal(error) from None
+
+    def refusal(self, why: object) -> ValueError:
+        return ValueError(f"--{self._flag}: {self._path}: {why}")
+
+    async def run(self, use: Callable[[bytes], Awaitable[None]]) -> None:
+        """Calls `use` with the new content on each change, forever. On ValueError the previous content
+        stays in effect.
+        """
+        changed = asyncio.Event()
+        with contextlib.ExitStack() as stack:
+            with contextlib.suppress(OSError):  # the host has only so many watches: then a minute has to do
+                directory = self._path if self._path.is_dir() else self._path.parent
+                stack.enter_context(watched(directory, changed.set))
+            while True:
+                await wait_at_most(POLL_SECONDS, changed, self._clock)
+                await self._clock.sleep(DEBOUNCE_SECONDS)  # who replaces a file may remove it first
+                changed.clear()
+                await self.look(use)
+
+    async def look(self, use: Callable[[bytes], Awaitable[None]]) -> None:
+        """Reloads the file once, if it has changed, and records the result in the log and metrics."""
+        try:
+            content = self._read()
+            if content == self.content:
+                return
+            await use(content)
+        except (OSError, ValueError) as error:
+            log.error("%s; the earlier content stays in use", self.refusal(error))
+            self._note("failure")
+            return
+        self.content = content
+        self._note("success")
+        log.info("--%s: %s was read again", self._flag, self._path)
+
+    def _note(self, status: str = "") -> None:
+        (reloads, last, info), mine = self._metrics, self._labels
+        if status:
+            reloads.add(status, *mine)
+            last.set(self._clock.now(), status, *mine)
+        if status != "failure":
+            others = {labels: value for labels, value in info.counts.items() if labels[:-1] != mine}
+            info.counts = others | {(*mine, _hash(self.content)): 1}
+
+
+def _hash(data: bytes) -> str:
+    return f"sha256:{hashlib.sha256(data).hexdigest()}"
+
+
+@cache
+def _metrics(subject: str, labels: tuple[str, ...]) -> tuple[Counter, Gauge, Gauge]:
+    begin, labels = f"apiserver_{subject}_config_controller_", (*labels, "apiserver_id_hash")
+    return (
+        Counter(f"{begin}automatic_reloads_total", "How often it was read again after a change", ("status", *labels)),
+        Gauge(f"{begin}automatic_reload_last_timestamp_seconds", "When that was", ("status", *labels)),
+        Gauge(f"{begin}last_config_info", "The hash of what is in use", (*labels, "hash")),
+    )

@@ -1,0 +1,47 @@
+"""kube-apiserver flags that are accepted with any value but ignored, because manifests and tests set them.
+
+Most configure features that are always on or not needed here. The rest produce a one-line warning.
+"""
+
+from collections.abc import Iterator
+
+from component_base.flags import FlagSet, Values
+from serving import component_flags
+
+_SWITCHES = """\
+emulation-forward-compatible enable-aggregator-routing enable-garbage-collector
+enable-logs-handler runtime-config-emulation-forward-compatible send-retry-after-while-not-ready-once
+shutdown-send-retry-after watch-cache"""
+_TEXTS = """\
+apiserver-count coordinated-leadership-lease-duration coordinated-leadership-renew-deadline
+coordinated-leadership-retry-period delete-collection-workers etcd-count-metric-poll-period
+etcd-db-metric-poll-interval etcd-healthcheck-timeout etcd-readycheck-timeout kubelet-timeout
+kubernetes-service-node-port lease-reuse-duration-seconds livez-grace-period peer-advertise-ip peer-advertise-port
+peer-ca-file shutdown-watch-termination-grace-period storage-backend storage-initialization-timeout
+storage-media-type watch-cache-sizes"""
+#: Flags of unsupported features, each with its alternative or consequence.
+_MISSED = {
+    "admission-control": "use --enable-admission-plugins",
+    "authorization-policy-file": "there is no ABAC; use RBAC",
+    "cors-allowed-origins": "pages of other origins cannot read answers",
+    "debug-socket-path": "there are no profiles",
+    "egress-selector-config-file": "all connections are direct",
+    "emulated-version": "it behaves as its own version",
+    "etcd-servers-overrides": "all objects are in --etcd-servers",
+    "max-connection-bytes-per-sec": "connections are as quick as they can be",
+    "service-account-signing-endpoint": "use --service-account-signing-key-file",
+    "tracing-config-file": "there are no traces",
+}
+
+
+def declare(flags: FlagSet) -> None:
+    component_flags.declare(flags, _SWITCHES, _TEXTS)
+    for name, instead in _MISSED.items():
+        flags.string(name, "", f"accepted, without effect: {instead}")
+
+
+def without_effect(values: Values) -> Iterator[str]:
+    """Yields a warning for each flag that is set although its feature is unsupported."""
+    for name, instead in _MISSED.items():
+        if values[name]:
+            yield f"--{name} has no effect: {instead}"

@@ -1,0 +1,136 @@
+"""Rewrites absolute links in proxied HTML so that they go through the apiserver proxy.
+
+For an application at `/api/v1/namespaces/x/services/app/proxy/`, `<a href="/news">` becomes `…/proxy/news`. Relative
+links and links to other hosts are unchanged. As in upstream, only `text/html` and the Location header are rewritten.
+Does no I/O and works incrementally, so a slow page is streamed.
+"""
+
+import re
+import zlib
+from collections.abc import Iterator
+from urllib.parse import urlsplit, urlunsplit
+
+#: Attributes that hold a URL (HTML 4 and 5).
+ATTRIBUTES = frozenset(b"action cite classid codebase data formaction href icon longdesc manifest profile src".split())
+ATTRIBUTES |= {b"background", b"poster", b"usemap"}
+#: A longer tag is passed on unchanged, since the text that waits for its end must be bounded.
+MAX_TAG = 64 << 10
+#: The most bytes to unpack at a time; the rest stays packed until the client has read them.
+MAX_UNPACKED = 256 << 10
+
+_TAG = re.compile(rb"""<([A-Za-z][^\s/>]*)(?:[^>"']|"[^"]*"|'[^']*')*>""")
+_ATTRIBUTE = re.compile(rb"""(\s)([A-Za-z-]+)(\s*=\s*)("[^"]*"|'[^']*'|[^\s"'>]+)""")
+_RAW_END = {tag: re.compile(rb"</" + tag + rb"\s*>", re.IGNORECASE) for tag in (b"script", b"style")}
+#: Content-Encoding -> zlib's window bits, 0 for none.
+_WINDOW = {"": 0, "identity": 0, "gzip": 31, "deflate": 47}
+_COMMENT_END = re.compile(rb"-->")
+
+
+class UrlRewriter:
+    """Rewrites single URLs. `prefix` ends with `/proxy`; `hosts` are names of the application itself."""
+
+    def __init__(self, prefix: str, hosts: frozenset[str]) -> None:
+        self._prefix = prefix
+        self._hosts = hosts
+
+    def rewrite(self, url: str) -> str:
+        try:
+            parts = urlsplit(url)
+        except ValueError:
+            return url
+        if (parts.netloc and parts.netloc not in self._hosts) or not parts.path.startswith("/"):
+            return url
+        path = parts.path if parts.path.startswith(self._prefix) else self._prefix + parts.path
+        return urlunsplit(("", "", path, parts.query, parts.fragment))
+
+
+class HtmlRewriter:
+    """Rewrites one HTML document: call `feed` for each piece and send the result, then `end`.
+
+    Works on bytes in any charset: markup is ASCII in every charset that browsers accept.
+    """
+
+    def __init__(self, links: UrlRewriter) -> None:
+        self._links = links
+        self._rest = b""
+        #: Matches the end of the present script, style or comment, in which nothing is a link.
+        self._until: re.Pattern[bytes] | None = None
+
+    def feed(self, data: bytes) -> bytes:
+        data, self._rest = self._rest + data, b""
+        out: list[bytes] = []
+        at = 0
+        while at < len(data):
+            if self._until is not None:
+                end = self._until.search(data, at)
+                if end is None:
+                    # The last bytes may be the beginning of the end mark.
+                    keep = max(at, len(data) - 16)
+                    out.append(data[at:keep])
+                    self._rest = data[keep:]
+                    return b"".join(out)
+                out.append(data[at : end.end()])
+                at, self._until = end.end(), None
+                continue
+            start = data.find(b"<", at)
+            if start < 0:
+                out.append(data[at:])
+                break
+            out.append(data[at:start])
+            at = self._markup(data, start, out)
+            if at < 0:
+                self._rest = data[start:]
+                break
+        return b"".join(out)
+
+    def end(self) -> bytes:
+        rest, self._rest = self._rest, b""
+        return rest
+
+    def _markup(self, data: bytes, start: int, out: list[bytes]) -> int:
+        """The position after the markup at `start`; -1 if more data is needed first."""
+        tag = _TAG.match(data, start)
+        if tag is not None:
+            out.append(_ATTRIBUTE.sub(self._attribute, tag[0]))
+            self._until = _RAW_END.get(tag[1].lower())
+            return tag.end()
+        head = data[start : start + 4]
+        if head == b"<!--":
+            out.append(head)
+            self._until = _COMMENT_END
+            return start + 4
+        begins = len(head) < 2 or head[1:2].isalpha() or b"<!--".startswith(head)
+        if begins and len(data) - start < MAX_TAG:
+            return -1
+        out.append(b"<")
+        return start + 1
+
+    def _attribute(self, found: re.Match[bytes]) -> bytes:
+        if found[2].lower() not in ATTRIBUTES:
+            return found[0]
+        value = found[4]
+        quote = value[:1] if value[:1] in (b'"', b"'") else b""
+        url = value.strip(quote).decode("latin-1") if quote else value.decode("latin-1")
+        return found[1] + found[2] + found[3] + quote + self._links.rewrite(url).encode("latin-1") + quote
+
+
+class Decompressor:
+    """Decompresses a body according to its Content-Encoding. Raises KeyError for an unknown encoding."""
+
+    def __init__(self, encoding: str) -> None:
+        bits = _WINDOW[encoding.strip().lower()]
+        self._inflate = zlib.decompressobj(bits) if bits else None
+
+    def feed(self, data: bytes) -> Iterator[bytes]:
+        """Yields decompressed data in bounded chunks, as it may expand a thousandfold. Raises zlib.error
+        for bad input.
+        """
+        inflate = self._inflate
+        if inflate is None:
+            yield data
+            return
+        while data:
+            piece = inflate.decompress(data, MAX_UNPACKED)
+            data = inflate.unconsumed_tail
+            if piece:
+                yield piece

@@ -1,0 +1,68 @@
+"""SSRF protection: restricts the addresses from API objects that the apiserver will connect to.
+
+Kubelets write node and pod addresses, and users write endpoints. Processes on loopback or link-local addresses often
+trust any client, so the apiserver must not proxy users to them.
+"""
+
+import asyncio
+import socket
+from ipaddress import IPv4Address, IPv6Address, IPv6Network, ip_address
+
+from apimachinery import errors
+from component_base.string_cache import cached_if_short
+
+#: IPv6 addresses that end in the IPv4 address where packets to them go: RFC 4291, 6052, 7915, 8215.
+_ENDING_IN_IPV4 = tuple(
+    map(IPv6Network, ("::/96", "::ffff:0:0/96", "::ffff:0:0:0/96", "64:ff9b::/96", "64:ff9b:1::/48"))
+)
+_THIS_HOST = 0
+_BROADCAST = IPv4Address("255.255.255.255")
+
+
+@cached_if_short(4096)
+def is_proxyable_ip(text: str) -> bool:
+    """Whether the text is the IP address of one host, in any notation, and neither loopback nor link-local."""
+    try:
+        address = ip_address(text)
+    except ValueError:
+        return False
+    if isinstance(address, IPv6Address):
+        if address.scope_id is not None:
+            return False
+        return _is_unicast(address) and all(map(_is_unicast, _inner(address)))
+    return _is_unicast(address)
+
+
+def _inner(address: IPv6Address) -> list[IPv4Address]:
+    """The IPv4 addresses to which translators and tunnels would send packets for this IPv6 address."""
+    found = [IPv4Address(int(address) & 0xFFFFFFFF)] if any(address in one for one in _ENDING_IN_IPV4) else []
+    if address.sixtofour is not None:
+        found.append(address.sixtofour)
+    return found
+
+
+def _is_unicast(address: IPv4Address | IPv6Address) -> bool:
+    if address.is_loopback or address.is_link_local or address.is_multicast or address.is_unspecified:
+        return False
+    return address != _BROADCAST and (address.version == 6 or address.packed[0] != _THIS_HOST)
+
+
+def require(address: str) -> None:
+    """Raises StatusError 400 if the address is not allowed."""
+    if not is_proxyable_ip(address):
+        raise errors.bad_request("address not allowed")
+
+
+async def require_host(host: str) -> None:
+    """Checks an address, or all addresses of a name. Raises StatusError 400."""
+    try:
+        ip_address(host)
+    except ValueError:
+        try:
+            found = await asyncio.get_running_loop().getaddrinfo(host or ".", None, type=socket.SOCK_STREAM)
+        except (OSError, UnicodeError) as error:
+            raise errors.bad_request(f"lookup {host}: {error}") from None
+        for address in {str(one[4][0]) for one in found}:
+            require(address)
+    else:
+        require(host)

@@ -1,0 +1,125 @@
+"""The etcd compactor, which drops revisions five minutes after they were current, and `GET /revisions`.
+
+Several apiservers may share etcd. They compete to update one key that records the last compaction, and the winner
+compacts. A full etcd cannot accept that write, so then every apiserver compacts.
+
+`/revisions` maps times to revisions, since clients list past states by revision but people think in times. etcd has no
+timestamps, so they are read on demand from old versions of Leases; nothing extra is stored. The controller manager
+renews its Lease at least three times a minute, apiservers only every five minutes.
+"""
+
+import contextlib
+import logging
+
+import orjson
+
+from apimachinery import errors, timestamps
+from component_base.clock import Clock
+from component_base.rpc import Code, RpcError
+from kubeclient.etcd3 import EtcdClient, prefix_end
+
+log = logging.getLogger(__name__)
+KEY = b"compact_rev_key"
+#: etcd's error for writes that add data once its space quota is reached.
+FULL = "database space exceeded"
+#: Delay of the first compaction. It is short because a starting apiserver cannot become ready while etcd is full.
+FIRST_SECONDS = 10.0
+
+
+async def run_compactor(client: EtcdClient, clock: Clock, interval: float) -> None:
+    turn, revision = 0, 0
+    await clock.sleep(min(interval, FIRST_SECONDS))
+    while True:
+        try:
+            turn, revision = await compact_once(client, turn, revision)
+        except RpcError as error:
+            log.warning("compaction of the store: %s; trying again in %.0f s", error.message, interval)
+        await clock.sleep(interval)
+
+
+async def compact_once(client: EtcdClient, turn: int, revision: int) -> tuple[int, int]:
+    """Compacts up to `revision`, unless another apiserver has won this round. Returns the next `turn` and `revision`.
+
+    `turn` is the expected mod revision of the compaction key.
+    """
+    try:
+        taken = await client.swap(KEY, str(revision).encode(), turn)
+    except RpcError as error:
+        if FULL not in error.message:
+            raise
+        await make_room(client)
+        return turn, 0
+    if not taken:
+        last = await client.get(KEY)
+        return last.mod_revision if last is not None else 0, await client.revision()
+    if revision:
+        await client.compact(revision)
+        log.info("compacted the store up to revision %d", revision)
+    return taken, taken
+
+
+async def make_room(client: EtcdClient) -> None:
+    """Recovers from etcd's space quota: compacts all history and re-enables writes.
+
+    If live objects fill the quota, writes fail again. Deletes always work, and free space in the next round.
+    """
+    revision = await client.revision()
+    try:
+        await client.compact(revision, physical=True)
+    except RpcError as error:
+        if error.code is not Code.OUT_OF_RANGE:  # nothing was written since the last time
+            raise
+    await client.accept_writes()
+    log.warning(
+        "the store was full, so it has dropped its history; if it refuses writes again, delete objects, or start it "
+        "with a larger --quota-backend-bytes"
+    )
+
+
+PATH = "/revisions"
+LEASES = b"/registry/leases/kube-system/"
+#: Others who keep a Lease there may have any clock.
+TRUSTED = (LEASES + b"apiserver-", LEASES + b"kube-controller-manager")
+#: More marks than this are thinned out: a slider has no more places.
+MAXIMUM_MARKS = 2000
+
+#: Seconds since 1970, and the newest revision then.
+TimedRevision = tuple[float, int]
+
+
+async def revision_timeline(client: EtcdClient, now: float) -> list[TimedRevision]:
+    """Returns (Unix time, revision) pairs, oldest first and ending at `now`. Raises StatusError 410 if compacted
+    meanwhile.
+    """
+    compacted = await client.get(KEY)
+    start = int(compacted.value) + 1 if compacted is not None and compacted.value.isdigit() else 1
+    present = await client.range(LEASES, prefix_end(LEASES), keys_only=True)
+    last = max((kv.mod_revision for kv in present.kvs), default=0)
+    found: list[TimedRevision] = []
+    seen, step = 0, 1
+    if last >= start:
+        try:
+            async with contextlib.aclosing(client.watch(LEASES, prefix_end(LEASES), start)) as watch:
+                async for changes in watch:
+                    for kv in (kv for kv in changes if kv.key.startswith(TRUSTED)):
+                        seen += 1
+                        if seen % step == 0 and (mark := _mark(kv.value, kv.mod_revision)):
+                            found.append(mark)
+                    if len(found) > 2 * MAXIMUM_MARKS:  # a long history, of which no more than this stays in memory
+                        found, step = found[1::2], 2 * step
+                    if changes[-1].mod_revision >= last:
+                        break
+        except RpcError as error:
+            if error.code is not Code.OUT_OF_RANGE:
+                raise
+            raise errors.expired("the store was compacted just now, or not by an apiserver: ask again") from None
+    step = len(found) // MAXIMUM_MARKS + 1
+    return [*found[::step], (now, present.revision)]
+
+
+def _mark(value: bytes, revision: int) -> TimedRevision | None:
+    """None for deleted Leases and for values of somebody else."""
+    try:
+        return timestamps.parse(orjson.loads(value)["spec"]["renewTime"]), revision
+    except (ValueError, KeyError, TypeError):
+        return None

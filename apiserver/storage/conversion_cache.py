@@ -1,0 +1,116 @@
+"""The watch cache for one version of a custom resource that uses a conversion webhook.
+
+A cache never blocks, but a webhook takes time, so the reflector's events are queued, converted in order and in batches,
+and then applied. Requests for a specific revision wait for it (`Feed.reached`); others get the last applied revision
+(`at`).
+"""
+
+import asyncio
+import logging
+from collections import deque
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+
+from apiserver.storage.encoding import Indexer
+from apiserver.storage.watch_cache import CacheEntry, Item, ResourceCache
+from component_base.tasks import spawn
+
+log = logging.getLogger(__name__)
+
+Convert = Callable[[Sequence[bytes]], Awaitable[list[bytes]]]
+DiscardCache = Callable[[ResourceCache], None]
+Event = tuple[str, bytes | None, int, int, float]
+Relist = tuple[list[Item], int, float, int]
+#: Objects per call of the webhook.
+BATCH = 200
+
+
+class ConvertedCache(ResourceCache):
+    """A watch cache that passes stored values through the asynchronous `convert`, and calls `give_up` if that fails.
+
+    A failed cache is discarded: its watches end, and the reflector creates a new one on the next request.
+    """
+
+    def __init__(self, prefix: str, indexer: Indexer, convert: Convert, give_up: DiscardCache) -> None:
+        super().__init__(prefix, indexer)
+        self.is_in_step = False
+        self._convert = convert
+        self._give_up = give_up
+        self._queue: deque[Event | Relist] = deque()
+        self._failure: Exception | None = None
+        self._progressed = asyncio.Event()
+
+    async def native(self, values: Sequence[bytes]) -> list[bytes]:
+        return await self._convert(values)
+
+    # -- Called by the reflector
+
+    def read(self, page: Iterable[Item]) -> Sequence[Item | CacheEntry]:
+        return list(page)
+
+    def load(self, items: Iterable[Item | CacheEntry], revision: int, now: float, began: int = 0) -> None:
+        self._put(([item for item in items if not isinstance(item, CacheEntry)], revision, now, began))
+
+    def apply(self, key: str, value: bytes | None, revision: int, lease: int, now: float) -> None:
+        self._put((key, value, revision, lease, now))
+
+    def _put(self, work: Event | Relist) -> None:
+        self._queue.append(work)
+        if len(self._queue) == 1 and self._failure is None:  # work stays in the queue until it is done
+            spawn(self._drain(), f"convert {self.prefix}")
+
+    async def _drain(self) -> None:
+        try:
+            while self._queue:
+                first = self._queue[0]
+                if len(first) == 4:
+                    await self._load(*first)
+                    self._queue.popleft()
+                else:
+                    await self._apply()
+                self._progressed.set()
+        except Exception as error:  # noqa: BLE001 - whatever it was, those who wait must hear of it
+            log.warning("objects under %s cannot be converted: %s", self.prefix, error)
+            self._failure = error
+            self._queue.clear()
+            for reset in list(self.resets):
+                reset()
+            self._give_up(self)
+            self._progressed.set()
+
+    async def _load(self, items: list[Item], revision: int, now: float, began: int) -> None:
+        done: list[Item] = []
+        for start in range(0, len(items), BATCH):
+            part = items[start : start + BATCH]
+            values = await self._convert([value for _, value, _, _ in part])
+            done += [(key, value, mod, lease) for (key, _, mod, lease), value in zip(part, values, strict=True)]
+        super().load(done, revision, now, began)
+
+    async def _apply(self) -> None:
+        """Converts and applies the events at the head of the queue."""
+        part: list[Event] = []
+        for one in self._queue:
+            if len(one) == 4 or len(part) == BATCH:
+                break
+            part.append(one)
+        values = iter(await self._convert([value for _, value, _, _, _ in part if value is not None]))
+        for key, value, revision, lease, now in part:
+            self._queue.popleft()
+            super().apply(key, None if value is None else next(values), revision, lease, now)
+
+    # -- Called by requests
+
+    def at(self, revision: int) -> int:
+        if self._failure is not None:
+            return 0
+        if not self._queue:
+            return revision
+        first = self._queue[0]
+        return 0 if len(first) == 4 else min(revision, first[2] - 1)
+
+    async def progress(self) -> None:
+        """Returns when more has been applied. Raises the conversion's error if it failed."""
+        if self._failure is None and self._queue:
+            self._progressed.clear()
+            await self._progressed.wait()
+        if self._failure is not None:
+            raise self._failure

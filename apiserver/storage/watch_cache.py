@@ -1,0 +1,509 @@
+"""The watch cache: all objects of one resource as JSON bytes with indexed fields, plus a window of recent changes.
+
+Everything here runs on the event loop and never blocks: the reflector applies changes and requests read.
+"""
+
+import logging
+from collections import deque
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Sequence
+from itertools import takewhile
+from operator import attrgetter
+from typing import Any
+
+from msgspec import Struct
+from sortedcontainers import SortedDict
+
+from apimachinery import Obj, errors
+from apimachinery.fields import quote
+from apiserver.encryption.store import UNDECODABLE, UNREADABLE
+from apiserver.storage import encoding
+from apiserver.storage.encoding import CompressedObject, Fields, IndexedFields, Indexer, Labels
+from kubeclient.etcd3 import KeyValue
+
+log = logging.getLogger(__name__)
+
+#: Changes are kept so that watches can begin in the past: those of the last SECONDS, at most MAXIMUM. The last MINIMUM
+#: stay even if they are older, so that clients of quiet resources can continue their watches, unless these changes take
+#: more than BYTES, or a quarter of it after five minutes.
+WINDOW_MINIMUM = 100
+WINDOW_MAXIMUM = 100_000
+WINDOW_SECONDS = 75.0
+WINDOW_BYTES = 256 * 1024
+OLD_SECONDS = 300.0
+OLD_BYTES = WINDOW_BYTES // 4
+#: Above PACK_ABOVE objects, unchanging entries are compressed, since every worker caches all of them. Up to
+#: PACKED_TOGETHER neighbours share a compression dictionary. zlib's window is 32 KB, so larger objects would not
+#: benefit.
+PACK_ABOVE, PACKED_TOGETHER, PACKED_BYTES = 20_000, 32, 30_000
+
+#: The error for a custom resource stored in a version that its CRD no longer has. It affects only that resource.
+REMOVED_VERSION_ERROR = "request to convert CR from an invalid group/version: "
+ADDED, MODIFIED, DELETED = "ADDED", "MODIFIED", "DELETED"
+Projection = Callable[[Obj], Obj]
+
+
+class CacheEntry(Struct, gc=False, eq=False):
+    """One object at one revision. Immutable: a change makes a new entry.
+
+    An entry has no reference cycles, so the garbage collector need not track it. With 50,000 tracked entries, each
+    collection would stop the server for many milliseconds.
+    """
+
+    key: str
+    kept: bytes | CompressedObject
+    revision: int
+    summary: IndexedFields
+    lease: int = 0
+    #: The stored bytes differ from these (an older version, say) until the next write.
+    stale: bool = False
+    _object: Obj | None = None
+    _part: bytes = b""
+
+    @property
+    def data(self) -> bytes:
+        """The object as JSON, with its resourceVersion."""
+        return self.kept if isinstance(self.kept, bytes) else self.kept.unpack()
+
+    @property
+    def namespace(self) -> str:
+        return self.summary.namespace
+
+    @property
+    def name(self) -> str:
+        return self.summary.name
+
+    @property
+    def labels(self) -> Labels:
+        return self.summary.labels
+
+    @property
+    def fields(self) -> Fields:
+        summary = self.summary
+        return summary.fields if summary.read is None else summary.read(self.data)
+
+    def field(self, name: str) -> str | None:
+        """The value that a field selector compares."""
+        if name == "metadata.name":
+            return self.summary.name
+        if name == "metadata.namespace":
+            return self.summary.namespace
+        return (self.summary.fields or self.fields).get(name)
+
+    def hinted(self, kind: str, name: str) -> str | None:
+        """Returns the value of a label or field (`kind` is "label" or "field") for indexing, or None if
+        it is absent.
+        """
+        return self.summary.labels.get(name) if kind == "label" else self.field(name)
+
+    def shared(self) -> Obj:
+        """The decoded object, shared by all readers until the next `forget_decoded`: never change it."""
+        if self._object is None:
+            self._object = encoding.decode(self.data)
+            _decoded.append(self)
+        return self._object
+
+    def peek(self) -> Obj:
+        """Like `shared`, but does not keep the decoded object: for reading many objects once."""
+        return self._object if self._object is not None else encoding.decode(self.data)
+
+    def copy(self) -> Obj:
+        return encoding.decode(self.data)
+
+    def part(self, shown: Projection) -> bytes:
+        """Returns the JSON of the projection `shown`. Cached, since all nodes request it, so `shown` must not vary."""
+        self._part = self._part or encoding.with_revision(encoding.for_storage(shown(self.peek())), self.revision)
+        return self._part
+
+    def at(self, revision: int) -> "CacheEntry":
+        """Returns a copy with the resourceVersion at which the object was deleted or stopped matching a selector."""
+        return CacheEntry(self.key, encoding.replace_revision(self.data, revision), revision, self.summary)
+
+
+#: The entries whose object was decoded since the last `forget_decoded`.
+_decoded: list[CacheEntry] = []
+
+
+def forget_decoded() -> None:
+    """Drops all decoded objects; call it from time to time. Decoding one again takes some microseconds.
+
+    Otherwise every node to which a pod was ever bound, and every pod that counts for a quota, would stay decoded, at
+    several times the memory of its bytes.
+    """
+    for entry in _decoded:
+        entry._object = None
+    _decoded.clear()
+
+
+class Change(Struct, gc=False, eq=False):
+    """A change of one key. The `entry` of a deletion is the last state, with the revision of the deletion."""
+
+    type: str
+    entry: CacheEntry
+    previous: CacheEntry | None
+    revision: int
+    seen: float
+
+
+#: Key, value, mod revision, lease.
+Item = tuple[str, bytes, int, int]
+Listener = Callable[[Change], None]
+#: ("label" or "field", its name, values, …): a selector demands one of these different values. A field has only one.
+IndexHint = tuple[str, ...]
+#: A resource with so many indexes gets none for a further label; selectors on it are checked against every entry.
+#: Fields always get one: a kind has few of them, and every kubelet asks by one.
+MAX_INDEXES = 16
+
+
+class SelectorIndex:
+    """An index: keys of entries by the value of one label or field. Made when a selector first uses it."""
+
+    __slots__ = ("_keys", "_kind", "_name")
+
+    def __init__(self, kind: str, name: str, entries: Iterable[CacheEntry]) -> None:
+        self._kind = kind
+        self._name = name
+        self._keys: dict[str, set[str]] = {}
+        for entry in entries:
+            self.move(entry.key, None, entry)
+
+    def move(self, key: str, old: CacheEntry | None, new: CacheEntry | None) -> None:
+        before = None if old is None else old.hinted(self._kind, self._name)
+        value = None if new is None else new.hinted(self._kind, self._name)
+        if value != before and value is not None:
+            self._keys.setdefault(value, set()).add(key)
+        if value != before and before is not None:
+            self._keys[before].remove(key)
+            if not self._keys[before]:
+                del self._keys[before]
+
+    def keys(self, value: str) -> Collection[str]:
+        return self._keys.get(value, ())
+
+
+def total(entries: Sequence[CacheEntry]) -> tuple[int, int]:
+    kept = [one.kept for one in entries]
+    heads = [one.index(b'"metadata"') if isinstance(one, bytes) else one.head for one in kept]
+    return sum(map(len, kept)), sum(heads) - len(heads)
+
+
+def initializing(why: str) -> errors.StatusError:
+    return errors.StatusError(429, "TooManyRequests", f"storage is (re)initializing: {why}", {"retryAfterSeconds": 1})
+
+
+class ResourceCache:
+    """The watch cache of one resource. `prefix` is its etcd key prefix, with the slash; entries are keyed
+    `[namespace/]name`.
+
+    `prepare` transforms a stored value, for example to another version. If nothing changes, it must return the same
+    object rather than a copy, because `CacheEntry.stale` is determined by identity.
+    """
+
+    def __init__(self, prefix: str, indexer: Indexer, prepare: Callable[[bytes], bytes] | None = None) -> None:
+        self.prefix = prefix
+        self._prepare = prepare
+        self.indexer = indexer
+        self.entries: SortedDict[str, CacheEntry] = SortedDict()
+        self.changes: deque[Change] = deque()
+        self._window_bytes = 0
+        #: All changes after this revision are still kept.
+        self.floor = 0
+        #: The changes before this revision may lack some that could not be read.
+        self.readable_since = 0
+        #: Nothing has changed here after this revision.
+        self.revision = 0
+        self.loaded = False
+        #: Whether it has each change as soon as the reflector has.
+        self.is_in_step = True
+        self._loaded_at = 0
+        #: `pack` has tried all entries up to the first revision, and will next try those up to the second.
+        self._packing = 0, 0
+        self._listeners: list[Listener] = []
+        self._pending: list[tuple[str, bytes | None, int, int, float]] = []
+        self.is_read_again = False
+        self.resets: list[Callable[[], None]] = []
+        #: Results that readers have computed from the present state; cleared with each change.
+        self.memo: dict[Hashable, Any] = {}
+        self._lookups: dict[tuple[str, str], SelectorIndex] = {}
+        self._expected: dict[str, CacheEntry] = {}
+        #: Why the values of these keys cannot be decrypted. As long as there are any, lists and watches are rejected:
+        #: readers would believe that these objects were deleted. What was known of them before stays in `entries`.
+        self.unreadable: dict[str, str] = {}
+        self._found_unreadable: dict[str, str] = {}
+
+    def listen(self, listener: Listener) -> Callable[[], None]:
+        """Calls `listener` for every change from now on; call the returned function to stop that."""
+        self._listeners.append(listener)
+        return lambda: self._listeners.remove(listener)
+
+    def made(self, key: str, value: bytes, revision: int, lease: int = 0, *, stale: bool = False) -> CacheEntry:
+        """Builds a cache entry from a value in the cache's API version. Revision 0 means a dry run."""
+        data = encoding.with_revision(value, revision) if revision else value
+        return CacheEntry(key, data, revision, self.indexer.summary(value), lease, stale)
+
+    def written(self, key: str, value: bytes, revision: int, lease: int = 0) -> CacheEntry:
+        """Returns the entry for a value that this apiserver just wrote, and keeps it so that `apply` need not decode
+        it.
+
+        The watch event may already have arrived before etcd's response.
+        """
+        present: CacheEntry | None = self.entries.get(key)
+        if present is not None and present.revision == revision:
+            return present
+        entry = self.made(key, value, revision, lease)
+        if self.loaded and revision > max(self.revision, self._loaded_at):
+            self._expected[key] = entry
+        return entry
+
+    # -- Called by the reflector
+
+    def read(self, page: Iterable[Item]) -> Sequence[Item | CacheEntry]:
+        """Decodes one page of a list from etcd into entries for `load`. Other tasks can run between pages."""
+        entries = (entry for item in page if (entry := self._entry(*item)) is not None)
+        # The revision alone does not tell: a store that was set back gives it out again.
+        return [known if (known := self.entries.get(one.key, one)).data == one.data else one for one in entries]
+
+    def begin_relist(self) -> None:
+        """Starts a relist: watch events are buffered from now on, and `load` replays them."""
+        self.is_read_again = True
+        self._pending.clear()
+
+    def load(self, items: Iterable[Item | CacheEntry], revision: int, now: float, began: int = 0) -> None:
+        """Replaces the whole collection by its state at `revision`. Listeners get the differences.
+
+        `began`, if known, is the revision after which nothing has changed up to `revision`.
+        """
+        old, self.entries = self.entries, SortedDict()
+        entries = (item if isinstance(item, CacheEntry) else self._entry(*item) for item in items)
+        fresh = {entry.key: entry for entry in entries if entry is not None}
+        self.unreadable, self._found_unreadable = self._found_unreadable, {}
+        fresh.update((key, old[key]) for key in self.unreadable if key in old)
+        self.entries.update(fresh)
+        self.memo.clear()
+        self._expected.clear()
+        self._lookups.clear()
+        self.changes.clear()
+        self._window_bytes = 0
+        self.floor = self.revision = began or revision  # not that of the newest entry: a deletion may have followed
+        self._loaded_at, self._packing = revision, (0, revision)
+        self.loaded, self.is_read_again = True, False
+        for reset in list(self.resets):
+            reset()
+        if self._listeners:
+            self._notify_differences(old, fresh, revision, now)
+        pending, self._pending = self._pending, []
+        for key, value, mod, lease, seen in pending:
+            if mod > revision:
+                ResourceCache.apply(self, key, value, mod, lease, seen)  # a subclass would queue it behind later ones
+
+    def _notify_differences(
+        self, old: dict[str, CacheEntry], fresh: dict[str, CacheEntry], revision: int, now: float
+    ) -> None:
+        for key, entry in fresh.items():
+            previous = old.get(key)
+            if previous is None or (previous is not entry and previous.data != entry.data):
+                self._tell(Change(MODIFIED if previous else ADDED, entry, previous, entry.revision, now))
+        for key, previous in old.items():
+            if key not in fresh:
+                self._tell(Change(DELETED, previous, previous, revision, now))
+
+    def apply(self, key: str, value: bytes | None, revision: int, lease: int, now: float) -> None:
+        """Applies one etcd watch event; `value` is None for a deletion."""
+        if self.is_read_again or not self.loaded:
+            self._pending.append((key, value, revision, lease, now))
+        if revision <= self._loaded_at or not self.loaded:
+            return
+        previous: CacheEntry | None = self.entries.get(key)
+        expected = self._expected.pop(key, None) if self._expected else None
+        self.memo.clear()
+        entry: CacheEntry | None = None
+        if value is not None:
+            wrote_it = expected is not None and expected.revision == revision and expected.lease == lease
+            entry = expected if wrote_it else self._entry(key, value, revision, lease)
+        if self.unreadable or self._found_unreadable:
+            self.unreadable.pop(key, None)
+            self.unreadable |= self._found_unreadable
+            self._found_unreadable, self.readable_since = {}, revision
+        if key in self.unreadable:
+            for reset in list(self.resets):
+                reset()
+            return
+        if entry is None:
+            if previous is None:
+                return
+            del self.entries[key]
+            change = Change(DELETED, previous.at(revision), previous, revision, now)
+        else:
+            self.entries[key] = entry
+            change = Change(MODIFIED if previous else ADDED, entry, previous, revision, now)
+        for lookup in self._lookups.values():
+            lookup.move(key, previous, entry)
+        self.revision = revision
+        self.changes.append(change)
+        self._window_bytes += len(change.entry.kept)
+        self.forget(now)
+        self._tell(change)
+        if previous is not None:
+            previous._object = None  # the bytes take a tenth of its memory
+
+    def _entry(self, key: str, value: bytes, revision: int, lease: int) -> CacheEntry | None:
+        """Returns the entry for a stored value, or None after recording why it is unreadable.
+
+        Lists then fail: controllers would take an object that is missing from a list for deleted.
+        """
+        try:
+            prepared = value if self._prepare is None or value.startswith(UNREADABLE) else self._prepare(value)
+            if prepared.startswith(UNREADABLE):
+                reason = self._found_unreadable[key] = prepared.removeprefix(UNREADABLE).decode()
+                log.error("unable to transform key %s%s: %s", self.prefix, key, reason)
+                return None
+            return self.made(key, prepared, revision, lease, stale=prepared is not value)
+        except Exception as error:  # noqa: BLE001 - there is no end to what it may be
+            reason = self._found_unreadable[key] = f"{UNDECODABLE}{error!r}"
+            log.error("unable to transform key %s%s: %s", self.prefix, key, reason)
+            return None
+
+    def forget(self, now: float) -> None:
+        """Drops changes that are too old; also called from time to time when there are no new ones."""
+        changes = self.changes
+        while changes and (
+            len(changes) > WINDOW_MAXIMUM
+            or (
+                now - changes[0].seen > WINDOW_SECONDS
+                and (len(changes) > WINDOW_MINIMUM or self._window_bytes > WINDOW_BYTES)
+            )
+            or (now - changes[0].seen > OLD_SECONDS and self._window_bytes > OLD_BYTES)
+        ):
+            oldest = changes.popleft()
+            self._window_bytes -= len(oldest.entry.kept)
+            self.floor = oldest.revision
+
+    def pack(self) -> Iterator[None]:
+        """Compresses the entries that have not changed since the last call. Others may run at each yield."""
+        after, until = self._packing
+        self._packing = until if len(self.entries) > PACK_ABOVE else after, max(until, self.revision)
+        if self._packing[0] == after:
+            return
+        due = [one for one in dict.values(self.entries) if after < one.revision <= until]
+        due.sort(key=attrgetter("key"))  # replicas have neighbouring names
+        for start in range(0, len(due), PACKED_TOGETHER):
+            like = b""
+            for entry in due[start : start + PACKED_TOGETHER]:
+                if isinstance(data := entry.kept, bytes) and len(data) <= PACKED_BYTES:
+                    entry.kept = encoding.pack(data, like) if like else data
+                    like = data if entry.kept is data else like  # the first one of another workload
+            yield
+
+    def _tell(self, change: Change) -> None:
+        for listener in list(self._listeners):
+            listener(change)
+
+    async def native(self, values: Sequence[bytes]) -> list[bytes]:
+        """Converts stored values to the entries' version."""
+        return list(values) if self._prepare is None else [self._prepare(value) for value in values]
+
+    async def read_from(self, kvs: Sequence[KeyValue]) -> list[CacheEntry]:
+        """Converts key-values read directly from etcd to entries. Raises StatusError 500 for an unreadable value."""
+        found = []
+        for kv, value in zip(kvs, await self.native([kv.value for kv in kvs]), strict=True):
+            if value.startswith(UNREADABLE):
+                raise errors.internal(value.removeprefix(UNREADABLE).decode())
+            key = kv.key.decode().removeprefix(self.prefix)
+            found.append(self.made(key, value, kv.mod_revision, kv.lease, stale=value is not kv.value))
+        return found
+
+    # -- Called by requests
+
+    def at(self, revision: int) -> int:
+        """Returns the revision up to which this cache is complete, given that the reflector has delivered `revision`.
+
+        Here the two are equal; a `ConvertedCache`, which waits for webhooks, can lag.
+        """
+        return revision
+
+    async def progress(self) -> None:
+        """Returns when a cache that is behind has applied more events."""
+
+    def get(self, namespace: str, name: str) -> CacheEntry | None:
+        key = f"{namespace}/{name}" if namespace else name
+        if key in self.unreadable:
+            raise errors.internal(self.unreadable[key])
+        return self.entries.get(key)
+
+    def check_readable(self) -> None:
+        """Raises StatusError 429, as upstream does while it cannot read all objects."""
+        if self.unreadable:
+            raise initializing(self.problem)
+
+    @property
+    def is_locked(self) -> bool:
+        """Whether some object cannot be decrypted."""
+        return any(not reason.startswith((REMOVED_VERSION_ERROR, UNDECODABLE)) for reason in self.unreadable.values())
+
+    @property
+    def problem(self) -> str:
+        """Why some object cannot be read; "" if all can."""
+        for key, reason in self.unreadable.items():
+            return f"unable to transform key {quote(self.prefix + key)}: {reason}"
+        return ""
+
+    def within(self, namespace: str, after: str = "") -> Iterator[CacheEntry]:
+        """Entries of a namespace ("" for all) in key order, starting after the key `after`."""
+        self.check_readable()
+        start = after or (f"{namespace}/" if namespace else None)
+        end = f"{namespace}0" if namespace else None  # "0" follows "/"
+        keys = self.entries.irange(start, end, inclusive=(not after, False)) if start else self.entries
+        return map(self.entries.__getitem__, keys)
+
+    def count(self, namespace: str, after: str = "") -> int:
+        """Returns the number of entries that `within` would yield, without iterating over them."""
+        end = self.entries.bisect_left(f"{namespace}0") if namespace else len(self.entries)
+        return int(end - self.entries.bisect_right(after or (namespace and f"{namespace}/")))
+
+    def whole(self, namespace: str) -> list[CacheEntry]:
+        """All entries of a namespace ("" for all). The list is shared: do not change it."""
+        found: list[CacheEntry] | None = self.memo.get(("whole", namespace))
+        if found is None:
+            found = list(self.within(namespace))
+            if found:  # clients may ask for any name, and a deleted namespace was asked for all its kinds
+                self.memo["whole", namespace] = found
+        return found
+
+    def size(self, namespace: str) -> tuple[int, int]:
+        """Returns the total bytes of a namespace's entries ("" for all), and the bytes taken by kind and apiVersion."""
+        found: tuple[int, int] | None = self.memo.get(("size", namespace))
+        if found is None:
+            found = total(self.whole(namespace))
+            if any(found):
+                self.memo["size", namespace] = found
+        return found
+
+    def hinted(self, namespace: str, after: str, hint: IndexHint) -> Iterator[CacheEntry]:
+        """Iterates like `within`, but narrowed by a label or field index to the values in `hint`."""
+        kind, name, values = hint[0], hint[1], set(hint[2:])
+        if kind == "field" and name == "metadata.name":
+            if not namespace and "/" in next(iter(self.entries), "/"):
+                # Hardly anybody asks so, and an index of names would be as large as the list.
+                return (one for one in self.within("", after) if one.name in values)
+            one = self.get(namespace, hint[2])
+            return iter([one] if one is not None and one.key > after else [])
+        self.check_readable()
+        if kind == "label" and (kind, name) not in self._lookups and len(self._lookups) >= MAX_INDEXES:
+            return self.within(namespace, after)
+        prefix, found = f"{namespace}/" if namespace else "", list(map(self.lookup(kind, name).keys, values))
+        if 4 * sum(map(len, found)) > self.count(namespace, after):  # such as `app=web` in each of many namespaces
+            entries = self.within(namespace, after)  # some kinds decode their fields at each look
+            return (e for e in entries if (e.key in found[0] if kind == "field" else e.labels.get(name) in values))
+        keys = [key for some in found for key in some if key.startswith(prefix) and key > after]
+        return map(self.entries.__getitem__, sorted(keys))
+
+    def lookup(self, kind: str, name: str) -> SelectorIndex:
+        """The index of a label or a field; the first call makes it."""
+        if (kind, name) not in self._lookups:
+            self._lookups[kind, name] = SelectorIndex(kind, name, self.entries.values())
+        return self._lookups[kind, name]
+
+    def since(self, revision: int) -> list[Change] | None:
+        """Changes after `revision`, oldest first; None if some of them were dropped."""
+        if revision < self.floor:
+            return None
+        return list(takewhile(lambda change: change.revision > revision, reversed(self.changes)))[::-1]

@@ -1,0 +1,214 @@
+"""The dependencies of all verb handlers, and their shared parsing of write options and selectors."""
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from math import inf
+from typing import Any
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from apimachinery import errors
+from apimachinery.fields import Path, invalid
+from apimachinery.resources import ResourceInfo
+from apimachinery.selectable import NO_HEARTBEATS
+from apimachinery.selectors import Selector
+from apiserver.authz.denial import forbidden
+from apiserver.catalog import POD_ADDRESSES, Catalog
+from apiserver.interfaces import (
+    AccessDecision,
+    Attributes,
+    Authorizer,
+    Connector,
+    User,
+    VirtualResourceHandler,
+    authorize_or_deny,
+)
+from apiserver.registry.versions import served
+from apiserver.registry.writer import WriteContext, Writer
+from apiserver.request import query_parameters
+from apiserver.request.exchange import HttpExchange
+from apiserver.request.request_info import JSON, selected_name
+from apiserver.request.traffic import TrafficRecorder
+from apiserver.storage.encoding import NAMES, Indexer
+from apiserver.storage.listing import Lister
+from apiserver.storage.reflector import Reflector
+from apiserver.storage.watch_cache import CacheEntry, IndexHint
+from apiserver.storage.watchers import Matches
+from apiserver.verbs.render import Renderer
+from component_base.clock import Clock
+from component_base.rng import Rng
+
+
+@dataclass(slots=True)
+class HandlerContext:
+    """The storage, authorizer and other dependencies passed to every verb handler."""
+
+    catalog: Catalog
+    feed: Reflector
+    lister: Lister
+    writer: Writer
+    authorizer: Authorizer
+    clock: Clock
+    rng: Rng
+    traffic: TrafficRecorder
+    #: By (plural, subresource).
+    answerers: dict[tuple[str, str], VirtualResourceHandler] = field(default_factory=dict)
+    connectors: dict[tuple[str, str], Connector] = field(default_factory=dict)
+    #: Control-plane components by name, and the function that asks for their health.
+    components: dict[str, Callable[[], Awaitable[str]]] = field(default_factory=dict)
+    min_request_timeout: float = 1800.0
+
+    def renderer(self, exchange: HttpExchange, info: ResourceInfo) -> Renderer:
+        """Returns the renderer for the negotiated format. Raises StatusError 400 or 406 if a Table cannot
+        be produced.
+        """
+        if info is POD_ADDRESSES and exchange.representation.transform:
+            raise errors.not_acceptable((JSON,))  # a table would show the pod's annotations
+        include = exchange.query.get("includeObject", "")
+        if exchange.representation.transform == "Table" and include not in ("", "None", "Metadata", "Object"):
+            detail = "must be 'Metadata', 'Object', 'None', or empty"
+            problem = invalid(Path("includeObject"), include, detail)
+            raise errors.bad_request(f"Unable to convert to Table as requested: {problem}")
+        shown = info.strategy.without_heartbeats if NO_HEARTBEATS.items() <= exchange.query.items() else None
+        return Renderer(info, exchange.representation, include, self.clock, shown)
+
+    def rendered(self, exchange: HttpExchange, info: ResourceInfo, entry: CacheEntry) -> bytes:
+        """One object in the form that the client has chosen, as JSON. Raises StatusError 400 and 406."""
+        if not exchange.representation.transform:
+            return served(info, entry)
+        exchange.check_single()
+        return self.renderer(exchange, info).object(entry)
+
+
+def write_of(exchange: HttpExchange) -> WriteContext:
+    """Builds the context of a write from the request's user and query. Raises StatusError 422 for invalid options."""
+    write = WriteContext(
+        exchange.user,
+        warnings=exchange.warnings,
+        annotations=exchange.annotations,
+        verb=exchange.target.verb,
+        turn=exchange.turn,
+    )
+    if not exchange.query:
+        return write
+    query_parameters.check_write(exchange)
+    query = exchange.query
+    options: dict[str, Any] = {k: query[k] for k in ("fieldManager", "fieldValidation") if k in query}
+    if "dryRun" in query:
+        write.dry_run = True
+        options["dryRun"] = ["All"]
+    write.options, write.patience = options, query_parameters.time_limit(exchange) or inf
+    return write
+
+
+#: Authorisation considers selectors only for these verbs; otherwise a selector could give a user permissions they lack.
+_SELECTING = frozenset(("list", "watch", "deletecollection"))
+_NO_SELECTORS: dict[str, str] = {}
+
+
+def attributes_of(user: User, exchange: HttpExchange) -> Attributes:
+    target = exchange.target
+    if not target.resource:
+        return Attributes(user, target.verb, target.path)
+    selectors = exchange.query if target.verb in _SELECTING else _NO_SELECTORS
+    return Attributes(
+        user,
+        target.verb,
+        target.path,
+        target.group,
+        target.version,
+        target.resource,
+        target.subresource,
+        target.namespace,
+        target.name,
+        selectors.get("fieldSelector", ""),
+        selectors.get("labelSelector", ""),
+    )
+
+
+async def require_permission(core: HandlerContext, exchange: HttpExchange, verb: str) -> None:
+    """Authorizes an additional verb on the request's object. Raises StatusError 403."""
+    attributes = replace(attributes_of(exchange.user, exchange), verb=verb)
+    verdict, reason = await authorize_or_deny(core.authorizer, attributes)
+    if verdict is not AccessDecision.ALLOW:
+        raise forbidden(attributes, reason)
+
+
+def field_validation(exchange: HttpExchange) -> str:
+    """Returns the request's fieldValidation mode: Ignore, Warn or Strict. `write_of` rejects other values."""
+    return exchange.query.get("fieldValidation", "") or "Warn"
+
+
+class Selection(Struct, frozen=True):
+    """Compiled label and field selectors: a predicate (None matches all), their canonical text and an index hint."""
+
+    matches: Matches | None = None
+    texts: tuple[str, str] = ("", "")
+    hint: IndexHint | None = None
+
+
+EVERYTHING = Selection()
+
+
+def selection(exchange: HttpExchange, info: ResourceInfo, indexer: Indexer) -> Selection:
+    """Compiles the request's label and field selectors. Raises StatusError 400 for bad syntax or unknown fields."""
+    query = exchange.query
+    label_text, field_text = query.get("labelSelector", ""), query.get("fieldSelector", "")
+    name = exchange.target.name
+    if not label_text and not field_text and not name:
+        return EVERYTHING
+    if name and field_text and selected_name(field_text) != name:
+        raise errors.bad_request("fieldSelector metadata.name doesn't match requested name")
+    labels, fields = query_parameters.read_selectors(query)
+    wanted = [
+        (stored_field(info, indexer, one.field), one.operator in ("=", "=="), one.value)
+        for one in fields.requirements
+        if one.field or one.value
+    ]
+    if name and not any(field == "metadata.name" for field, _, _ in wanted):
+        wanted.append(("metadata.name", True, name))
+    by_label = None if labels.is_everything else labels.matches
+    texts = (str(labels), ",".join(f"{field}{'=' if equal else '!='}{value}" for field, equal, value in wanted))
+    hint = _hint(labels, wanted)
+    if not wanted:
+        return Selection(None if by_label is None else (lambda entry: by_label(entry.labels)), texts, hint)
+    if len(wanted) == 1 and wanted[0][1] and by_label is None:
+        only, _, exact = wanted[0]
+        return Selection(lambda entry: entry.field(only) == exact, texts, hint)
+
+    def matches(entry: CacheEntry) -> bool:
+        if by_label is not None and not by_label(entry.labels):
+            return False
+        return all((entry.field(field) == value) is equal for field, equal, value in wanted)
+
+    return Selection(matches, texts, hint)
+
+
+def _hint(labels: Selector, wanted: list[tuple[str, bool, str]]) -> IndexHint | None:
+    # Nearly all pods run, so the labels by which each autoscaler asks for its running ones tell more.
+    exact = [(name, value) for name, equal, value in wanted if equal and (name, value) != ("status.phase", "Running")]
+    if exact:  # names and uids select fewer objects than kinds and phases do
+        name, value = min(exact, key=lambda one: not one[0].lower().endswith(("name", "uid")))
+        return "field", name, value
+    # A watch takes memory for each value of its hint.
+    named = (one for one in labels.requirements if one.operator in ("=", "==", "in") and len(one.values) <= 100)
+    return min((("label", one.key, *dict.fromkeys(one.values)) for one in named), key=len, default=None)
+
+
+_NAME, _NAMESPACE = NAMES
+
+
+def stored_field(info: ResourceInfo, indexer: Indexer, name: str) -> str:
+    """The field of stored objects to which `name` refers. Raises StatusError 400 if the resource has no such field."""
+    kind = info.strategy.selectable
+    if info.custom is not None:
+        known = name in info.custom.selectable or name == _NAME or (info.namespaced and name == _NAMESPACE)
+    else:
+        known = name != _NAMESPACE or kind.knows_namespace
+    stored = kind.aliases.get(name, "" if kind.only_aliases or not known else name)
+    if stored not in indexer.selectable:
+        if info.custom is None and len(indexer.selectable) == len(NAMES):
+            raise errors.bad_request(f'"{name}" is not a known field selector: only "{_NAME}", "{_NAMESPACE}"')
+        raise errors.bad_request(kind.complaint.format(name=name))
+    return stored

@@ -1,0 +1,58 @@
+"""Client credentials for calling admission webhooks, from the kubeconfig named by `kubeConfigFile`."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import yaml
+
+from component_base.clock import Clock
+from kubeclient.kubeconfig import KubeConfig, KubeConfigError, TokenSource, document
+
+
+class WebhookCredentials:
+    """Selects the kubeconfig user for a webhook by host name (with the port unless 443) or by `*.suffix` wildcard.
+
+    Other webhooks get the user `*`, or else the current context's user.
+    """
+
+    def __init__(self, file: str, clock: Clock) -> None:
+        """Raises ValueError that names the file."""
+        path, self._clock = Path(file), clock
+        try:
+            if not path.is_absolute():
+                raise KubeConfigError("it must be an absolute path")
+            whole = yaml.safe_load(path.read_text())
+            chosen = {one["name"]: one["context"].get("user") for one in whole.get("contexts") or ()}
+            users = {one["name"]: one.get("user") or {} for one in whole["users"]}
+            users = {"*": users.get(chosen.get(whole.get("current-context")), {})} | users
+            configs = {name: KubeConfig.of(document(_ANY, user, "any"), path) for name, user in users.items()}
+            for name, config in configs.items():
+                if others := [key for key, value in users[name].items() if value and key not in _KNOWN]:
+                    raise KubeConfigError(f"user {name}: {others[0]} is not supported; give a token or a certificate")
+                config.ssl_context()
+                if config.token_file is not None:
+                    config.token_file.read_bytes()
+        except (KubeConfigError, OSError, yaml.YAMLError) as error:
+            raise ValueError(f"kubeConfigFile: {file}: {error}") from None
+        except (LookupError, TypeError, AttributeError):
+            raise ValueError(f"kubeConfigFile: {file}: it is no kubeconfig with users") from None
+        self._known = {name: (config, TokenSource(config)) for name, config in configs.items()}
+
+    def find(self, host: str, port: int) -> tuple[KubeConfig, str]:
+        """Returns the TLS credentials and the bearer token ("" if none) for a webhook's host and port."""
+        config, source = next(self._known[name] for name in _names(host, port) if name in self._known)
+        return config, source.token(self._clock.monotonic()) or ""
+
+
+_KNOWN = ("token", "tokenFile", *(f"client-{kind}{end}" for kind in ("certificate", "key") for end in ("", "-data")))
+#: In place of the webhook, whose address is known only when it is called.
+_ANY = {"server": "https://webhook"}
+
+
+def _names(host: str, port: int) -> Iterator[str]:
+    for target in (f"{host}:{port}", host) if port == 443 else (f"{host}:{port}",):
+        yield target
+        while "." in target:
+            target = target.partition(".")[2]
+            yield f"*.{target}"
+    yield "*"

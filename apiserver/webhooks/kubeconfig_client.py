@@ -1,0 +1,120 @@
+"""The client for webhooks configured by a kubeconfig: TokenReview, SubjectAccessReview and ImageReview.
+
+POSTs a review object and expects one of the same kind in response. Transient failures are retried.
+"""
+
+from __future__ import annotations  # or they would load httpx
+
+import asyncio
+from typing import TypeVar
+
+import msgspec
+import orjson
+
+from apimachinery import Obj, errors
+from apiserver.webhooks.client import WebhookError, json_object
+from apiserver.webhooks.service_resolver import DEADLINE, describe
+from component_base.clock import Clock
+from component_base.durations import format_duration
+from component_base.late_httpx import httpx
+from component_base.size_limits import limited_client
+from kubeclient.kubeconfig import KubeConfig, KubeConfigError, TokenSource
+from serving.config_file import without_nulls
+
+T = TypeVar("T")
+TIMEOUT_SECONDS = 10.0
+MAX_RESPONSE_BYTES = 1024 * 1024
+#: As in upstream: the first pause is half a second, each further one half as long again.
+TRIES, INITIAL_BACKOFF_SECONDS, BACKOFF_FACTOR = 5, 0.5, 1.5
+
+
+class KubeconfigWebhook:
+    """The server that a kubeconfig names."""
+
+    def __init__(self, path: str, clock: Clock, timeout: float | None = None) -> None:
+        """Raises ValueError naming the file and what is wrong in it."""
+        try:
+            self.config = KubeConfig.load(path)
+            context = self.config.ssl_context()
+        except KubeConfigError as error:
+            raise ValueError(str(error)) from None
+        self._token = TokenSource(self.config)
+        self._clock = clock
+        url = httpx.URL(self.config.server)
+        auth = (url.username, url.password) if url.userinfo else None
+        self.url = url.copy_with(userinfo=b"")  # messages name it
+        self._client = limited_client(
+            MAX_RESPONSE_BYTES, auth=auth, verify=context, timeout=timeout, trust_env=False, follow_redirects=False
+        )
+
+    async def post(self, body: bytes, query: bytes = b"") -> httpx.Response:
+        """POSTs JSON to the webhook. Raises WebhookError, chained to the httpx error, if there is no response."""
+        url, name = self.url, self.config.tls_server_name
+        headers = {"content-type": "application/json", "accept": "application/json"}
+        if token := await asyncio.to_thread(self._token.token, self._clock.monotonic()):
+            headers["authorization"] = f"Bearer {token}"
+        url = url.copy_with(raw_path=url.raw_path + query) if query else url
+        extensions = {"sni_hostname": name} if name else {}
+        try:
+            return await self._client.post(url, content=body, headers=headers, extensions=extensions)
+        except (httpx.RequestError, OSError) as error:
+            why = describe(error, f"{url.host}:{url.port or 443}", name or url.host)
+            raise WebhookError(f'Post "{url}": {why}') from error
+
+    async def close(self) -> None:
+        await self._client.aclose()
+
+
+class ReviewClient:
+    def __init__(
+        self, path: str, clock: Clock, seconds: float = 0.0, first_pause: float = INITIAL_BACKOFF_SECONDS
+    ) -> None:
+        """`seconds` is the timeout of each call, also sent to the server. Raises ValueError for an invalid
+        kubeconfig.
+        """
+        self._server = KubeconfigWebhook(path, clock)
+        self._clock = clock
+        self._seconds = seconds or TIMEOUT_SECONDS
+        self._first_pause = first_pause
+        self._query = f"?timeout={format_duration(seconds)}".encode() if seconds else b""
+        self.close = self._server.close
+
+    async def ask(self, review: Obj, shape: type[T]) -> T:
+        """Sends a review, with retries, and returns the response's `status` decoded as `shape`.
+
+        Raises WebhookError, also on a type mismatch, such as the string "false" for a boolean.
+        """
+        for attempt in range(TRIES):
+            if attempt:
+                await self._clock.sleep(self._first_pause * BACKOFF_FACTOR ** (attempt - 1))
+            try:
+                async with asyncio.timeout(self._seconds):
+                    return await self._once(review, shape)
+            except _TransientError as error:
+                failure = str(error)
+            except TimeoutError:
+                raise WebhookError(f'Post "{self._server.url}": {DEADLINE}') from None
+        raise WebhookError(failure)
+
+    async def _once(self, review: Obj, shape: type[T]) -> T:
+        try:
+            response = await self._server.post(orjson.dumps(review), self._query)
+        except WebhookError as error:
+            if isinstance(error.__cause__, httpx.ReadError | httpx.WriteError | httpx.RemoteProtocolError):
+                raise _TransientError(str(error)) from error
+            raise
+        if response.status_code in (429, 500, 502, 503, 504):
+            raise _TransientError(errors.from_body(response.status_code, response.text[:1024]).message)
+        found = json_object(response.content)
+        if not 200 <= response.status_code < 300 or found is None:
+            raise WebhookError(f"{response.url} answers with {response.status_code} and no review")
+        if any(found.get(name, review[name]) != review[name] for name in ("apiVersion", "kind")):
+            raise WebhookError(f"{response.url} answers with {found.get('kind')} in {found.get('apiVersion')}")
+        try:
+            return msgspec.convert(without_nulls(found).get("status", {}), shape)
+        except msgspec.ValidationError as error:
+            raise WebhookError(f"{response.url}: status: {error}") from None
+
+
+class _TransientError(Exception):
+    """A temporary failure: worth a retry."""

@@ -1,0 +1,176 @@
+"""The webhooks of all configurations, and which ones may concern a kind of request.
+
+Configurations are compiled when they change. A request costs one dictionary lookup: whether rules match depends only on
+the resource, the operation and the scope, and is cached for each combination.
+"""
+
+from collections.abc import Iterable
+from functools import cached_property
+from typing import TYPE_CHECKING
+
+from msgspec import Struct
+
+from apimachinery import Obj
+from apimachinery.resources import ResourceInfo
+from apimachinery.selectors import EVERYTHING, Selector, from_label_selector
+from apiserver.catalog import Catalog
+from apiserver.interfaces import AdmissionRequest, Objects, Operation
+from kinds.rbac.rules import is_listed
+from kinds.resources import require
+
+if TYPE_CHECKING:
+    from kinds.admissionregistration.expressions.conditions import MatchConditions
+
+REGISTRATION = "admissionregistration.k8s.io"
+_POLICIES = ("ValidatingAdmissionPolicy", "MutatingAdmissionPolicy")
+#: Policies and webhooks from the API never apply to policies, nor do those webhooks to webhook configurations: a broken
+#: one could block its own deletion. Static manifests apply to everything.
+POLICY_KINDS = frozenset((*_POLICIES, *(f"{kind}Binding" for kind in _POLICIES)))
+EXEMPT_KINDS = POLICY_KINDS | {"ValidatingWebhookConfiguration", "MutatingWebhookConfiguration"}
+DEFAULT_SECONDS = 10
+
+
+class Webhook:
+    """One webhook of a defaulted and validated webhook configuration."""
+
+    def __init__(self, configuration: str, index: int, hook: Obj) -> None:
+        self.name: str = hook["name"]
+        self.configuration = configuration
+        #: Unique among all webhooks.
+        self.key = configuration, self.name, index
+        self.rules: tuple[Obj, ...] = tuple(hook.get("rules") or ())
+        self.namespaces = selector_of(hook.get("namespaceSelector"))
+        self.objects = selector_of(hook.get("objectSelector"))
+        self.client_config: Obj = hook["clientConfig"]
+        self.conditions: tuple[Obj, ...] = tuple(hook.get("matchConditions") or ())
+        self.ignore_failures = hook.get("failurePolicy") == "Ignore"
+        self.equivalent = hook.get("matchPolicy") != "Exact"
+        self.reinvoke = hook.get("reinvocationPolicy") == "IfNeeded"
+        self.side_effects: str = hook.get("sideEffects") or "Unknown"
+        self.versions: tuple[str, ...] = tuple(hook.get("admissionReviewVersions") or ())
+        self.timeout = float(hook.get("timeoutSeconds") or DEFAULT_SECONDS)
+
+    @cached_property
+    def compiled_conditions(self) -> "MatchConditions":
+        """Compiled at the first use, and kept as long as the configuration."""
+        from kinds.admissionregistration.expressions.conditions import MatchConditions
+
+        return MatchConditions(self.conditions)
+
+
+class Invocation(Struct, frozen=True):
+    """A webhook, and the version of the resource in which it gets the request."""
+
+    hook: Webhook
+    info: ResourceInfo
+
+
+class RuleAttributes(Struct, frozen=True):
+    """The attributes of a request that admission rules match: resource, subresource, operation and scope."""
+
+    info: ResourceInfo
+    subresource: str
+    operation: Operation
+    namespaced: bool
+
+
+def rule_attributes(request: AdmissionRequest) -> RuleAttributes:
+    namespaced = bool(request.namespace) and request.info.group_resource != "namespaces"
+    return RuleAttributes(request.requested or request.info, request.subresource, request.operation, namespaced)
+
+
+def rank(obj: Obj) -> tuple[bool, str]:
+    """Returns the sort key (comes from the API, name). Static manifests have no UID and sort first."""
+    return "uid" in obj["metadata"], obj["metadata"]["name"]
+
+
+class WebhookIndex:
+    """All mutating or all validating webhooks, ordered by their configuration's `rank` and their index in it.
+
+    `listeners`, keyed by resource plural, receive configurations from static manifests.
+    """
+
+    def __init__(self, objects: Objects, plural: str, catalog: Catalog) -> None:
+        self._catalog = catalog
+        self._configurations: dict[tuple[bool, str], tuple[Webhook, ...]] = {}
+        self._known: dict[tuple[object, ...], tuple[Invocation, ...]] = {}
+        self._generation = -1
+        self.listeners = {plural: self._changed}
+        objects.on_change(require(f"{REGISTRATION}/v1", plural), self._changed)
+
+    def _changed(self, old: Obj | None, new: Obj | None) -> None:
+        key = rank(new or old or {})
+        self._known.clear()
+        if new is None:
+            self._configurations.pop(key, None)
+        else:
+            name, hooks = new["metadata"]["name"], new.get("webhooks") or ()
+            self._configurations[key] = tuple(Webhook(name, index, hook) for index, hook in enumerate(hooks))
+
+    def candidates(self, attributes: RuleAttributes) -> tuple[Invocation, ...]:
+        """The webhooks whose rules match, in calling order."""
+        if not self._configurations:
+            return ()
+        if self._generation != self._catalog.generation:
+            self._known.clear()
+            self._generation = self._catalog.generation
+        info = attributes.info
+        key = (
+            info.group,
+            info.version,
+            info.plural,
+            attributes.subresource,
+            attributes.operation,
+            attributes.namespaced,
+        )
+        found = self._known.get(key)
+        if found is None:
+            found = self._known[key] = tuple(self._match(attributes))
+        return found
+
+    def _match(self, attributes: RuleAttributes) -> Iterable[Invocation]:
+        others = equivalents(attributes, self._catalog)
+        for key in sorted(self._configurations):
+            if key[0] and attributes.info.group == REGISTRATION and attributes.info.kind in EXEMPT_KINDS:
+                return
+            for hook in self._configurations[key]:
+                if any(matches(rule, attributes, attributes.info) for rule in hook.rules):
+                    yield Invocation(hook, attributes.info)
+                elif hook.equivalent:
+                    seen = [one for rule in hook.rules for one in others if matches(rule, attributes, one)]
+                    if seen:
+                        yield Invocation(hook, seen[0])
+
+
+def equivalents(attributes: RuleAttributes, served: Iterable[ResourceInfo]) -> list[ResourceInfo]:
+    """Returns the resource's other groups and versions for matchPolicy Equivalent, including a CRD's
+    unserved versions.
+    """
+    info = attributes.info
+    return [
+        one
+        for one in (served if info.custom is None else info.custom.resources)
+        if (one.etcd_prefix == info.etcd_prefix or one.group_resource == info.group_resource)
+        and one.is_stored
+        and (one.group, one.version) != (info.group, info.version)
+        and (not attributes.subresource or one.subresource(attributes.subresource) is not None)
+    ]
+
+
+def selector_of(given: Obj | None) -> Selector:
+    """Parses a namespaceSelector or objectSelector. A missing one matches everything, like the empty default."""
+    return from_label_selector(given) if given else EVERYTHING
+
+
+def matches(rule: Obj, attributes: RuleAttributes, info: ResourceInfo) -> bool:
+    """Whether a rule would match the request if it had come for `info`."""
+    scope = rule.get("scope") or "*"
+    if scope != "*" and (scope == "Namespaced") is not attributes.namespaced:
+        return False
+    named = {f"{plural}/{part}" for plural in ("*", info.plural) for part in ("*", attributes.subresource)}
+    return (
+        is_listed(rule.get("operations"), attributes.operation.value)
+        and is_listed(rule.get("apiGroups"), info.group)
+        and is_listed(rule.get("apiVersions"), info.version)
+        and any((one if "/" in one else f"{one}/") in named for one in rule.get("resources") or ())
+    )

@@ -1,0 +1,75 @@
+"""Keeps an unexpected error about one object from stopping a loop over many.
+
+The first error about an object is logged with its name and traceback; until the object succeeds again, later errors are
+only counted.
+"""
+
+import logging
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from typing import TypeVar
+
+from component_base.metric_types import Counter
+
+log = logging.getLogger(__name__)
+Item = TypeVar("Item")
+Result = TypeVar("Result")
+
+UNEXPECTED_ERRORS = Counter(
+    "skiff_unexpected_errors_total",
+    "Errors that nobody expected about single objects, by the work they met.",
+    ("work",),
+)
+#: So many failing objects are tracked. Beyond that, their errors may be logged again.
+MAX_TRACKED_OBJECTS = 1000
+RETRY_SECONDS = 60.0
+
+
+class ErrorIsolator:
+    """Catches, counts and logs unexpected errors per object.
+
+    `work` names the operation in the log and the metric; `tell` is called with an object's name at its first error.
+    """
+
+    def __init__(self, work: str, tell: Callable[[str], None] = lambda name: None) -> None:
+        self._work = work
+        self._tell = tell
+        self._open: set[str] = set()
+
+    @contextmanager
+    def of(self, name: str) -> Iterator[None]:
+        """Returns a context manager that records and suppresses exceptions from processing one object."""
+        try:
+            yield
+        except Exception:  # noqa: BLE001 - one odd object must not stop the work for all others
+            self.note(name)
+        else:
+            self.over(name)
+
+    def each(self, items: Mapping[str, Item], work: Callable[[Item], Result]) -> dict[str, Result]:
+        """Applies `work` to each item and returns the results by name, omitting items that failed."""
+        done = {}
+        for name, item in items.items():
+            with self.of(name):
+                done[name] = work(item)
+        return done
+
+    @property
+    def look_again(self) -> float | None:
+        """Returns the retry delay in seconds, for a loop without its own, or None if no object is failing."""
+        return RETRY_SECONDS if self._open else None
+
+    def note(self, name: str) -> None:
+        """Records the current exception for an object. Call it in an `except` block."""
+        UNEXPECTED_ERRORS.add(self._work)
+        if name in self._open:
+            return
+        if len(self._open) >= MAX_TRACKED_OBJECTS:
+            self._open.clear()
+        self._open.add(name)
+        log.exception("%s: %s failed in a way nobody expected; the others go on", self._work, name)
+        self._tell(name)
+
+    def over(self, name: str) -> None:
+        """Marks an object as recovered or deleted, so that its next error is logged."""
+        self._open.discard(name)

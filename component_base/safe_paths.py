@@ -1,0 +1,208 @@
+"""Symlink-safe access to directories that others may change concurrently, such as container volumes.
+
+Each system call resolves a path anew, and between two calls a container can replace a directory with a symlink to a
+host file. So everything is opened by descriptor, one component at a time, from a trusted directory, and never through a
+symlink. Nothing is recursive, since a container may nest directories to any depth.
+"""
+
+import contextlib
+import errno
+import os
+import stat
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+_BLOCK = 512
+_DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
+
+
+class DirectoryMovedError(OSError):
+    """A directory was moved out of its parent during a walk. Retrying may help."""
+
+
+def enter(parent: int, name: str, make: int | None = None) -> int:
+    """Opens the entry `name` of the directory `parent` (O_PATH).
+
+    With `make`, a missing entry is created as a directory with this mode. Raises OSError with ELOOP for a symlink.
+    """
+    flags = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
+    try:
+        found = os.open(name, flags, dir_fd=parent)
+    except FileNotFoundError:
+        if make is None:
+            raise
+        with contextlib.suppress(FileExistsError):
+            os.mkdir(name, dir_fd=parent)
+        found = os.open(name, flags, dir_fd=parent)
+        if stat.S_ISDIR(os.fstat(found).st_mode):  # another process may have replaced it already
+            os.chmod(f"/proc/self/fd/{found}", make)
+    if stat.S_ISLNK(os.fstat(found).st_mode):
+        os.close(found)
+        raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), name)
+    return found
+
+
+def walk_down(root: str | os.PathLike[str], names: Sequence[str], make: int | None = None) -> int:
+    """Opens the path components `names` below `root` one by one, and returns the last descriptor (O_PATH).
+
+    Only `root` may contain symlinks. `make` and errors are as in `enter`.
+    """
+    here = os.open(root, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
+    for name in names:
+        try:
+            below = enter(here, name, make)
+        finally:
+            os.close(here)
+        here = below
+    return here
+
+
+def open_no_symlinks(
+    path: str | os.PathLike[str], own: int, flags: int, mode: int = 0o666, make: int | None = None
+) -> int:
+    """Opens a file, raising OSError with ELOOP if any of the last `own` path components is a symlink.
+
+    `make` creates missing directories, those among the last `own` components with this mode.
+    """
+    parts = os.fspath(path).split("/")
+    own = min(own, len(parts) - 1)
+    above = "/".join(parts[:-own]) or "/"
+    if make is not None:
+        os.makedirs(above, exist_ok=True)
+    directory = walk_down(above, parts[-own:-1], make)
+    try:
+        return os.open(parts[-1], flags | os.O_NOFOLLOW | os.O_CLOEXEC, mode, dir_fd=directory)
+    finally:
+        os.close(directory)
+
+
+def deepest_first(root: int, through_mounts: bool = False) -> Iterator[tuple[int, str]]:
+    """Yields everything below `root` as (parent descriptor, name), each directory after its contents.
+
+    The descriptor is valid until the next step. Symlinks are yielded but not followed. Unless `through_mounts`, mount
+    points, including bind mounts, are skipped without a call to their filesystem. Raises `DirectoryMovedError`.
+    """
+    mount = None if through_mounts else _mount_id(root)
+    here = os.open(".", _DIRECTORY_FLAGS, dir_fd=root)
+    #: For each folder on the way down: its identity, the name at which we go on, and the subfolders still to visit.
+    above: list[tuple[tuple[int, int], str, list[str]]] = []
+    try:
+        others, directories = _content(here)
+        while True:
+            for name in others:
+                yield here, name
+            others = []
+            if directories:
+                name = directories.pop()
+                try:
+                    below = _open_directory(here, name, mount)
+                except (FileNotFoundError, NotADirectoryError):  # it was a directory only a moment ago
+                    below, others = None, [name]
+                if below is None:
+                    continue
+                above.append((_identity(here), name, directories))
+                os.close(here)
+                here = below
+                others, directories = _content(here)
+            elif above:
+                identity, name, directories = above.pop()
+                parent = os.open("..", _DIRECTORY_FLAGS, dir_fd=here)
+                os.close(here)
+                here = parent
+                if _identity(here) != identity:
+                    raise DirectoryMovedError(errno.ESTALE, "the folder was moved while it was worked on", name)
+                yield here, name
+            else:
+                return
+    finally:
+        os.close(here)
+
+
+def _content(folder: int) -> tuple[list[str], list[str]]:
+    others: list[str] = []
+    directories: list[str] = []
+    with os.scandir(folder) as entries:
+        for entry in entries:
+            (directories if entry.is_dir(follow_symlinks=False) else others).append(entry.name)
+    return others, directories
+
+
+def _open_directory(parent: int | None, name: str | os.PathLike[str], mount: int | None) -> int | None:
+    """Opens a directory for reading, or returns None if `mount` is given and the directory is on another one."""
+    handle = os.open(name, _DIRECTORY_FLAGS | os.O_PATH, dir_fd=parent)
+    try:
+        return os.open(".", _DIRECTORY_FLAGS, dir_fd=handle) if mount in (None, _mount_id(handle)) else None
+    finally:
+        os.close(handle)
+
+
+def _mount_id(descriptor: int) -> int:
+    """Unlike st_dev, this tells bind mounts apart and needs no response of the filesystem; see proc_pid_fdinfo(5)."""
+    with open(f"/proc/self/fdinfo/{descriptor}", "rb", buffering=0) as info:
+        return int(info.read().partition(b"mnt_id:")[2].split()[0])
+
+
+def _mount_id_at(path: str | os.PathLike[str]) -> int:
+    handle = os.open(path, os.O_PATH | os.O_CLOEXEC)
+    try:
+        return _mount_id(handle)
+    finally:
+        os.close(handle)
+
+
+def is_mount_point(path: str | os.PathLike[str]) -> bool:
+    """Returns whether something is mounted at `path`, without a call to the mounted filesystem."""
+    try:
+        return _mount_id_at(path) != _mount_id_at(Path(path).parent)
+    except FileNotFoundError:
+        return False
+
+
+def _identity(descriptor: int) -> tuple[int, int]:
+    found = os.fstat(descriptor)
+    return found.st_dev, found.st_ino
+
+
+def disk_usage(path: str | os.PathLike[str]) -> tuple[int, int]:
+    """Returns the bytes and inodes used by a directory tree; zeros if it does not exist.
+
+    If directories are moved meanwhile, the result is too small.
+    """
+    total = inodes = 0
+    linked: set[tuple[int, int]] = set()
+    with contextlib.suppress(OSError):
+        root = os.open(path, _DIRECTORY_FLAGS)
+        try:
+            total, inodes = os.fstat(root).st_blocks * _BLOCK, 1
+            for parent, name in deepest_first(root):
+                try:
+                    found = os.stat(name, dir_fd=parent, follow_symlinks=False)
+                except FileNotFoundError:
+                    continue
+                identity = found.st_dev, found.st_ino
+                if identity not in linked:
+                    total += found.st_blocks * _BLOCK
+                    inodes += 1
+                if found.st_nlink > 1 and not stat.S_ISDIR(found.st_mode):
+                    linked.add(identity)
+        finally:
+            os.close(root)
+    return total, inodes
+
+
+def remove_tree(path: str | os.PathLike[str]) -> None:
+    """Removes a directory tree, but nothing that is mounted in or on it. Check afterwards whether it is gone."""
+    with contextlib.suppress(OSError):
+        root = _open_directory(None, path, _mount_id_at(Path(path).parent))
+        if root is None:
+            return
+        try:
+            for parent, name in deepest_first(root):
+                with contextlib.suppress(OSError):
+                    try:
+                        os.unlink(name, dir_fd=parent)
+                    except IsADirectoryError:
+                        os.rmdir(name, dir_fd=parent)
+        finally:
+            os.close(root)
+        os.rmdir(path)

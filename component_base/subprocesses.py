@@ -1,0 +1,91 @@
+"""Runs a subprocess to completion.
+
+`asyncio.create_subprocess_exec` does the same. But uvloop copies the service's whole address space for it, which costs
+several times the CPU and holds the service up: `findings/uvloop-forks-instead-of-vfork-for-subprocesses.sh`.
+"""
+
+import asyncio
+import fcntl
+import os
+import subprocess
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from component_base.linux import memory_file
+from component_base.processes import wait_for_pid
+from component_base.size_limits import TooLarge
+
+#: A process that writes more to its standard output or error is killed.
+MAX_OUTPUT = 16 << 20
+_CHECK_SECONDS = 0.02
+#: From fcntl(2); not every build of Python has their names.
+_F_ADD_SEALS, _F_SEAL_GROW = 1033, 4
+
+
+@dataclass(frozen=True, slots=True)
+class ProcessResult:
+    """The exit code, stdout and stderr of a subprocess. `code` is negative if a signal killed it."""
+
+    code: int
+    output: bytes
+    errors: bytes
+
+
+class _OutputLimit:
+    """Kills a process whose output files grow too large.
+
+    It polls: RLIMIT_FSIZE would apply to its other files, too, and a file of fixed size breaks `>/dev/stderr`.
+    """
+
+    def __init__(self, process: subprocess.Popen[bytes], descriptors: Sequence[int]) -> None:
+        self._process, self._descriptors = process, descriptors
+        self.timer = asyncio.get_running_loop().call_later(_CHECK_SECONDS, self._check)
+
+    def is_exceeded(self) -> bool:
+        return any(os.fstat(descriptor).st_size > MAX_OUTPUT for descriptor in self._descriptors)
+
+    def _check(self) -> None:
+        if not self.is_exceeded():
+            self.timer = asyncio.get_running_loop().call_later(_CHECK_SECONDS, self._check)
+            return
+        for descriptor in self._descriptors:
+            fcntl.fcntl(descriptor, _F_ADD_SEALS, _F_SEAL_GROW)  # its children may have the files, too
+        self._process.kill()
+
+
+async def run_program(
+    command: Sequence[str],
+    data: bytes = b"",
+    *,
+    environment: Mapping[str, str] | None = None,
+    seconds: float | None = None,
+) -> ProcessResult:
+    """Runs a command to completion with `data` on stdin. Raises OSError if it cannot be started.
+
+    Raises TimeoutError after `seconds`, and TooLarge after `MAX_OUTPUT` bytes. In both cases, and on cancellation, the
+    process is killed.
+    """
+    # Files in memory: unlike pipes they never fill up, and nobody can keep them open.
+    with (
+        os.fdopen(memory_file(), "wb") as given,
+        os.fdopen(memory_file(), "rb") as output,
+        os.fdopen(memory_file(), "rb") as errors,
+    ):
+        given.write(data)
+        given.seek(0)
+        process = subprocess.Popen(command, stdin=given, stdout=output, stderr=errors, env=environment)  # noqa: ASYNC220
+        limit = _OutputLimit(process, (output.fileno(), errors.fileno()))
+        try:
+            async with asyncio.timeout(seconds):
+                await wait_for_pid(process.pid)
+        except (TimeoutError, asyncio.CancelledError):
+            process.kill()
+            await wait_for_pid(process.pid)
+            raise
+        finally:
+            limit.timer.cancel()
+            code = process.poll()
+        if limit.is_exceeded():
+            raise TooLarge(MAX_OUTPUT, f"the output of {command[0]}")
+        assert code is not None, "it has ended"
+        return ProcessResult(code, os.pread(output.fileno(), MAX_OUTPUT, 0), os.pread(errors.fileno(), MAX_OUTPUT, 0))

@@ -1,0 +1,35 @@
+"""Whether the host at the other end of a TCP connection is there at all.
+
+A busy process keeps silent, but the kernel of its host acknowledges what arrives within milliseconds. So a host that
+acknowledges nothing has lost its power or its network. Asking our own kernel costs one system call and no packet.
+"""
+
+import socket
+import struct
+from typing import Any, Final
+
+#: A lost packet is repeated after 0.2 s, and acknowledged then.
+ACK_TIMEOUT_SECONDS: Final = 0.3
+
+#: Four fields of Linux' `struct tcp_info`: unanswered probes, packets that wait to be acknowledged, milliseconds since
+#: the last acknowledgement, and how many bytes the peer accepts at present.
+_FIELDS: Final = struct.Struct("3xB20xI28xI168xI")
+_OPTION: Final[int | None] = getattr(socket, "TCP_INFO", None)
+
+
+def is_peer_unreachable(connection: Any) -> bool:
+    """Returns whether data was sent on this socket and no TCP ACK has arrived for `ACK_TIMEOUT_SECONDS`.
+
+    After an idle period the last ACK is always old, so call it only that long after the first new packet.
+    """
+    if _OPTION is None or connection is None:  # uvloop has no socket for a TLS connection that was aborted
+        return False
+    try:
+        found = connection.getsockopt(socket.IPPROTO_TCP, _OPTION, _FIELDS.size)
+    except (OSError, ValueError):  # the socket is closed (ValueError: by uvloop), or is not TCP
+        return False
+    probes, waiting, milliseconds, accepted = _FIELDS.unpack(found.ljust(_FIELDS.size, b"\0"))
+    # What a firewall on this host drops was never sent for the kernel, which then probes the connection. It also probes
+    # a peer that accepts nothing at present.
+    is_blocked = probes and accepted
+    return bool(waiting or is_blocked) and milliseconds >= 1000 * ACK_TIMEOUT_SECONDS

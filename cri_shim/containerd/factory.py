@@ -1,0 +1,84 @@
+"""Connects to containerd and builds the containerd backend."""
+
+import asyncio
+from collections.abc import Mapping
+from typing import Any
+
+from component_base.http2.channel import RUNTIME_MESSAGE_BYTES, Http2Channel
+from cri_shim.cgroups import CgroupReader
+from cri_shim.cni import CniClient
+from cri_shim.containerd.containerd_records import ContainerdRecords
+from cri_shim.containerd.containers import ContainerdContainers
+from cri_shim.containerd.events import ContainerdEvents
+from cri_shim.containerd.exec_attach import ContainerdCommands, reap_orphaned_execs
+from cri_shim.containerd.sandboxes import ContainerdSandboxes
+from cri_shim.containerd_client import Containerd
+from cri_shim.core import ShimContext, Store
+from cri_shim.images.built_in import GO_ARCHITECTURES
+from cri_shim.images.content_store import ContentStore
+from cri_shim.images.image_catalog import ImageCatalog
+from cri_shim.images.image_load import ImageLoader
+from cri_shim.images.image_pull import ImagePuller
+from cri_shim.images.shared_images import SharedImages
+from cri_shim.runtime_backend import RESTART_SECONDS, RuntimeBackend, retry_while_unavailable
+from cri_shim.settings import ShimSettings, detect_traits
+
+LEASES = "cri-shim"
+
+
+class ContainerdImages(ImageCatalog):
+    def __init__(self, containerd: Containerd, content: ContentStore, architecture: str, puller: ImagePuller) -> None:
+        super().__init__(content, architecture)
+        self._containerd, self.pull = containerd, puller.pull
+
+    async def disk_usage(self) -> tuple[int, int]:
+        size = inodes = 0
+        for key in await self._containerd.snapshot_keys("kind==committed"):  # not what containers write
+            usage = await self._containerd.snapshot_usage(key)
+            if usage is not None:
+                size, inodes = size + usage.size, inodes + usage.inodes
+        return size, inodes
+
+
+async def open_containerd(settings: ShimSettings, values: Mapping[str, Any]) -> RuntimeBackend:
+    """Builds the containerd backend from the shim's flag `values`. Raises RpcError if containerd does not respond."""
+    containerd = Containerd(
+        Http2Channel(values["containerd"], max_message_bytes=RUNTIME_MESSAGE_BYTES),
+        values["containerd-namespace"],
+        values["snapshotter"],
+        LEASES,
+    )
+    records = ContainerdRecords(containerd, settings.root)
+    core = ShimContext(
+        settings=settings,
+        traits=await asyncio.to_thread(detect_traits, systemd_cgroup=values["systemd-cgroup"]),
+        store=Store(records),
+        cni=CniClient(settings.cni_bin_dirs),
+    )
+    await retry_while_unavailable(containerd.version, core.clock, RESTART_SECONDS)
+    image_root = await containerd.snapshot_root(f"skiff-probe-{core.new_id()[:12]}")
+    await containerd.drop_leases()
+    await reap_orphaned_execs(containerd, core.clock, settings.state)
+    await core.store.load()
+    architecture = GO_ARCHITECTURES.get(core.traits.architecture, core.traits.architecture)
+    content = ContentStore(containerd, core.clock, core.rng)
+    loader = ImageLoader(content, architecture)
+    puller = ImagePuller(content, architecture, values["insecure-registries"], values["registry-mirrors"])
+    images = ContainerdImages(containerd, content, architecture, puller)
+    containers = ContainerdContainers(core, containerd, records, images)
+
+    cgroups = CgroupReader(core.traits)
+    return RuntimeBackend(
+        core=core,
+        runtime_name="skiff",
+        version=containerd.version,
+        sandboxes=ContainerdSandboxes(core, containerd, records, images, loader),
+        containers=containers,
+        commands=ContainerdCommands(core, containerd),
+        images=images,
+        load_command="skiff image load FILE",
+        image_root=image_root,
+        cgroups=cgroups,
+        events=ContainerdEvents(core, containerd, containers, cgroups),
+        shared=SharedImages(images, content, puller, values),
+    )

@@ -1,0 +1,41 @@
+"""Docker operations for `skiff up`, `skiff down` and tests, which run without a shim. All raise RpcError."""
+
+import asyncio
+
+from component_base.rpc import Code, RpcError, ignore_missing
+from cri_shim.docker.docker_records import DockerRecords
+from cri_shim.docker.engine_api import Docker
+from cri_shim.docker.images import DockerImages
+from cri_shim.images.image_build import BuiltImage
+
+GUIDE = '"exec-opts": ["native.cgroupdriver=cgroupfs"] in /etc/docker/daemon.json'
+
+
+async def check_docker(socket: str) -> None:
+    """Checks that Docker responds and uses the cgroupfs driver, as the kubelet requires. Raises RpcError."""
+    try:
+        about = await Docker(socket).call("GET", "/info")
+    except RpcError as error:
+        raise RpcError(error.code, f"{error.message}; start Docker, or name its socket in DOCKER_HOST") from error
+    if about["CgroupDriver"] != "cgroupfs":
+        wrong = f"Docker makes cgroups by {about['CgroupDriver']}, and our kubelet itself"
+        raise RpcError(Code.FAILED_PRECONDITION, f"{wrong}; put {GUIDE} and restart Docker")
+
+
+async def load_into_docker(socket: str, image: BuiltImage) -> bool:
+    """Loads an image into Docker. Returns False if it was already there."""
+    images = DockerImages(Docker(socket), "")
+    if await images.find(image.name) is not None:
+        return False
+    await images.load(image)
+    return True
+
+
+async def stop_docker_containers(socket: str, root: str, seconds: float, *, remove: bool) -> None:
+    """Stops all containers of the shim whose root directory is `root`, with a grace period of `seconds`."""
+    records = DockerRecords(docker := Docker(socket), root)
+    ours = await records.listed()
+    stopping = (docker.call("POST", f"/containers/{each}/stop", {"t": int(seconds)}) for each in ours)
+    await asyncio.gather(*map(ignore_missing, stopping))
+    if remove:
+        await asyncio.gather(*map(records.delete, ours))

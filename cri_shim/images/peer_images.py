@@ -1,0 +1,94 @@
+"""Copies images that no registry has from other nodes, through their kubelets.
+
+Only control-plane nodes and nodes with the role `image-source` are queried; a node cannot give itself these roles.
+Otherwise one compromised node could run its code on all others.
+"""
+
+import asyncio
+import logging
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from msgspec import convert
+
+from apimachinery import Obj
+from component_base.rpc import RpcError
+from component_base.size_limits import read_limited
+from cri_shim.images.image_build import digest_of
+from cri_shim.images.image_documents import MAX_DOCUMENT_BYTES
+from cri_shim.images.image_pull import ImagePuller
+from cri_shim.images.image_refs import Reference
+from cri_shim.images.registry_types import Manifest, RegistryError
+from kubeclient.failures import failures
+from kubeclient.kubeconfig import KubeConfig, KubeConfigError
+from kubeclient.rest import RestClient
+from kubeclient.views import NodeWithKubelet
+
+logger = logging.getLogger(__name__)
+SOURCES = ("node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/image-source")
+MAX_SOURCES = "10"
+#: Seconds for the apiserver, then for all nodes together: unreachable nodes are skipped.
+TIMEOUT_SECONDS = 3.0
+
+
+@dataclass(frozen=True, slots=True)
+class PeerImage:
+    """An image on another node, which is read like one of a registry. `found` is what its node says of it."""
+
+    kubelet: RestClient
+    path: str
+    found: Obj
+
+    async def manifest(self, wanted: str) -> Manifest:
+        async with self.blob(digest := self.found["digest"]) as chunks:
+            body = await read_limited(chunks, MAX_DOCUMENT_BYTES)
+        if digest_of(body) != digest:
+            raise RegistryError(f"{self.kubelet.config.server} gives another manifest than {digest}")
+        return Manifest(self.found["mediaType"], digest, body)
+
+    @asynccontextmanager
+    async def blob(self, digest: str, offset: int = 0) -> AsyncIterator[AsyncIterator[bytes]]:
+        try:
+            yield self.kubelet.stream(self.path, {"digest": digest, "offset": str(offset)}, 10 * TIMEOUT_SECONDS)
+        except failures() as error:
+            raise RegistryError(f"{self.kubelet.config.server} does not give {digest}: {error}") from error
+
+
+async def copy_newer(flags: Mapping[str, Any], puller: ImagePuller, image: Reference, than: float) -> bool:
+    """Copies the newest image of this name if it was loaded after the time `than`."""
+    path, clients = f"/images/{image}", list[RestClient]()
+
+    async def ask(kubelet: RestClient) -> PeerImage | None:
+        try:
+            async with asyncio.timeout(TIMEOUT_SECONDS):
+                return PeerImage(kubelet, path, await kubelet.get(path, max_bytes=MAX_DOCUMENT_BYTES))
+        except failures() as error:
+            logger.debug("%s has no %s: %s", kubelet.config.server, image, error)
+            return None
+
+    try:
+        config = await asyncio.to_thread(KubeConfig.load, flags["kubeconfig"])
+        ca_bundle = await asyncio.to_thread(Path(flags["kubelet-certificate-authority"]).read_bytes)
+        query = {"fieldSelector": f"metadata.name!={flags['hostname-override']}", "limit": MAX_SOURCES}
+        async with asyncio.timeout(TIMEOUT_SECONDS), RestClient(config) as api:
+            found = [await api.get("/api/v1/nodes", {"labelSelector": label, **query}) for label in SOURCES]
+        trust = replace(config, ca=ca_bundle, others=None, tls_server_name=None)
+        servers = {convert(node, NodeWithKubelet).server for listed in found for node in listed["items"]}
+        clients += [RestClient(replace(trust, server=server)) for server in servers if server]
+        offers = [offer for offer in await asyncio.gather(*map(ask, clients)) if offer is not None]
+        fitting = [one for one in offers if one.found["architecture"] == puller.architecture]
+        newest = max(fitting, key=lambda one: one.found["loaded"], default=None)
+        if newest is None or newest.found["loaded"] <= than:
+            return False
+        await puller.copy(newest, image, newest.found["loaded"])
+        logger.info("image %s is that of %s", image, newest.kubelet.config.server)
+        return True
+    except failures(KubeConfigError, RegistryError, RpcError) as error:
+        logger.warning("image %s cannot be had from other nodes: %s", image, str(error) or "no answer")
+        return False
+    finally:
+        for client in clients:
+            await client.close()

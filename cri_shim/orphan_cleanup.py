@@ -1,0 +1,41 @@
+"""Removes files that an earlier process left for sandboxes and containers that no longer exist."""
+
+import logging
+import os
+from collections.abc import Collection
+
+from component_base.safe_paths import remove_tree
+from cri_shim import linux_syscalls
+from cri_shim.containerd import image_mounts
+from cri_shim.sandboxes import sandbox_files
+from cri_shim.settings import ShimSettings
+
+logger = logging.getLogger(__name__)
+
+
+def remove_leftovers(settings: ShimSettings, sandboxes: Collection[str], containers: Collection[str]) -> list[str]:
+    """Removes the files of unknown sandboxes and containers, and returns their paths.
+
+    Call it once at startup, before anything is created.
+    """
+    networks = {os.path.basename(settings.netns(identity)) for identity in sandboxes}
+
+    def forget_sandbox(path: str) -> None:
+        sandbox_files.remove(settings, os.path.basename(path))
+
+    removed: list[str] = []
+    for directory, known, remove in (
+        (os.path.join(settings.root, "sandboxes"), sandboxes, forget_sandbox),
+        (os.path.join(settings.state, "sandboxes"), sandboxes, forget_sandbox),
+        (os.path.join(settings.state, "netns"), networks, linux_syscalls.remove_namespace),
+        (os.path.join(settings.state, "image-mounts"), containers, image_mounts.unmount_all),
+        (os.path.join(settings.state, "io"), containers, remove_tree),
+        (os.path.join(settings.root, "containers"), containers, remove_tree),
+    ):
+        for name in sorted(os.listdir(directory)) if os.path.isdir(directory) else ():
+            if name not in known:
+                remove(os.path.join(directory, name))
+                removed.append(os.path.join(directory, name))
+    if removed:
+        logger.info("removed %d folders of pods and processes that are no more", len(removed))
+    return removed

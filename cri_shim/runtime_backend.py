@@ -1,0 +1,60 @@
+"""The bundle of components that a connected backend (containerd or Docker) provides to the shim."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import Protocol, TypeVar
+
+from component_base.clock import Clock
+from component_base.rpc import Code, RpcError
+from cri_shim.backend import CommandBackend, ContainerBackend, ImageBackend, SandboxBackend
+from cri_shim.cgroups import CgroupReader
+from cri_shim.core import ShimContext
+from cri_shim.images.shared_images import SharedImages
+
+T = TypeVar("T")
+#: How long the shim's own start, and that of a container, waits for a runtime that is down.
+RESTART_SECONDS = 60.0
+
+
+class Events(Protocol):
+    #: Set when running containers have been taken over.
+    connected: asyncio.Event
+
+    async def follow(self) -> None:
+        """Takes over running containers, then follows the backend's events until cancelled."""
+
+
+@dataclass(frozen=True, slots=True)
+class RuntimeBackend:
+    """A connected container runtime with all its backend components, and with its records loaded."""
+
+    core: ShimContext
+    #: What the node reports as its runtime, and the scheme of container ids in pods.
+    runtime_name: str
+    #: Returns the runtime's version.
+    version: Callable[[], Awaitable[str]]
+    sandboxes: SandboxBackend
+    containers: ContainerBackend
+    commands: CommandBackend
+    images: ImageBackend
+    #: The command that adds an image to the node, for messages.
+    load_command: str
+    #: The directory with images and containers, whose free space kubelets check.
+    image_root: str
+    cgroups: CgroupReader
+    events: Events
+    #: Docker's images stay on their node.
+    shared: SharedImages | None = None
+
+
+async def retry_while_unavailable(ask: Callable[[], Awaitable[T]], clock: Clock, seconds: float) -> T:
+    """Retries a runtime call on UNAVAILABLE or DEADLINE_EXCEEDED; raises the last error after `seconds`."""
+    deadline = clock.monotonic() + seconds
+    while True:
+        try:
+            return await ask()
+        except RpcError as error:
+            if error.code not in (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED) or clock.monotonic() > deadline:
+                raise
+        await clock.sleep(0.1)

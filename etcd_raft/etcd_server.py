@@ -1,0 +1,224 @@
+"""Creates a member from its settings: storage, state machine, node, transport and listeners, in starting order.
+
+The connection to the API is small: the log is applied to `StoreMachine`, and `server.services` are the gRPC services on
+top of a node. Everything that can fail is opened before the member contacts others.
+"""
+
+import asyncio
+import fcntl
+import os
+import ssl
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+
+from component_base import metrics
+from component_base.clock import Clock
+from component_base.http2.host import GrpcServer
+from component_base.metrics_text import publish
+from component_base.polling import Polling, has_cpu_to_spare
+from component_base.rng import Rng
+from component_base.rpc import RpcService, ServerTls
+from etcd_raft.cluster_bootstrap import BootstrapError, BootstrapResult, bootstrap_member
+from etcd_raft.front.monitoring import Monitoring
+from etcd_raft.front.server.gateway import Gateway
+from etcd_raft.front.settings import StoreSettings
+from etcd_raft.interfaces import StateMachine
+from etcd_raft.member.node import NodeOptions, RaftNode
+from etcd_raft.member.replica import Replica
+from etcd_raft.member.snapshotting import SnapshotPolicy
+from etcd_raft.member.storage import Storage
+from etcd_raft.member.wal_writer import StoppedError
+from etcd_raft.metrics import member as member_metrics
+from etcd_raft.raft.core import RaftConfig
+from etcd_raft.transport.addresses import Address, other_hosts
+from etcd_raft.transport.outgoing import PEER, PeerTransport
+from etcd_raft.transport.peer_queries import PEER_STORE, PeerQueries
+from etcd_raft.transport.receiving import PeerHandler
+from etcd_raft.transport.thread import PeerThread
+from etcd_raft.wal.filesystem import DiskFileSystem
+from etcd_raft.wal.records import CorruptionError
+
+GRPC_OVERHEAD_BYTES = 512 * 1024
+
+
+class StartError(Exception):
+    """The member cannot start; the text is one sentence that says why and what to do."""
+
+
+def _check_tls(tls: ServerTls) -> None:
+    """Checked here, so that the error names the wrong file before anything listens."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    try:
+        context.load_cert_chain(tls.certificate_file, tls.key_file)
+    except (ssl.SSLError, OSError) as problem:
+        raise StartError(
+            f"{tls.certificate_file} and {tls.key_file} are no certificate and its key in PEM: {_reason(problem)}"
+        ) from None
+    if tls.client_ca_file is not None:
+        try:
+            context.load_verify_locations(tls.client_ca_file)
+        except (ssl.SSLError, OSError) as problem:
+            raise StartError(f"{tls.client_ca_file} holds no certificate in PEM: {_reason(problem)}") from None
+
+
+def _bind(host: GrpcServer, addresses: Sequence[Address], tls: ServerTls | None) -> None:
+    if tls is not None:
+        _check_tls(tls)
+    for address in addresses:
+        host.add_listener(address.target, tls if address.is_tls else None, str(address))
+
+
+def _reason(problem: OSError) -> str:
+    return str(problem.strerror or problem)
+
+
+class EtcdServer:
+    """The parts of one member. Call `bind`, `open` and `listen`, run `node.run`; `stop` ends what was started."""
+
+    def __init__(self, settings: StoreSettings, clock: Clock, rng: Rng, machine: StateMachine) -> None:
+        self.settings = settings
+        self.clock = clock
+        self.rng = rng
+        self.machine = machine
+        self.storage = Storage(
+            DiskFileSystem(settings.syncs), str(settings.data_dir), wal_directory=settings.values["wal-dir"]
+        )
+        self.node: RaftNode
+        self.transport: PeerTransport
+        self.questions: PeerQueries
+        self._thread: PeerThread
+        self._lock = -1
+        limit = settings.values["max-request-bytes"] + GRPC_OVERHEAD_BYTES
+        admits = settings.client_admission.admits
+        self._peers = GrpcServer([], admits=settings.peer_admission.admits)
+        self._clients = GrpcServer([], limit, settings.client_keepalive, admits=admits)
+        self._clients.polling = Polling(self.clock.monotonic) if has_cpu_to_spare() else None
+        self._monitors = GrpcServer([], admits=admits)
+
+    async def bind(self) -> None:
+        """Opens all listening sockets. Raises StartError.
+
+        This comes before the data directory is created: a member that cannot serve must not leave a WAL behind, since
+        later starts would continue it and ignore their flags for a new cluster.
+        """
+        settings = self.settings
+        tls = settings.client_tls
+        try:
+            for host, addresses, credentials in (
+                (self._peers, settings.listen_peer, settings.peer_tls),
+                (self._clients, settings.listen_client, tls),
+                (self._monitors, settings.listen_metrics, tls),
+            ):
+                await asyncio.to_thread(_bind, host, addresses, credentials)
+        except OSError as problem:
+            raise StartError(_reason(problem)) from None
+
+    async def open(self) -> None:
+        """Opens the data directory and creates the replica and the Raft node. Raises StartError."""
+        settings = self.settings
+        try:
+            await asyncio.to_thread(self._lock_data_dir)
+            origin = await bootstrap_member(settings, self.storage)
+            replica = await asyncio.to_thread(self._replica, origin)
+        except (CorruptionError, BootstrapError) as problem:
+            raise StartError(str(problem)) from None
+        except OSError as problem:
+            raise StartError(f"cannot use --data-dir {settings.data_dir}: {problem}") from None
+        self.transport = PeerTransport(
+            replica.cluster_id,
+            replica.member_id,
+            settings.peer_client_tls,
+            self.storage,
+            self.clock,
+            silence_seconds=max(1.0, 3 * settings.election_ticks * settings.heartbeat_seconds),
+            elsewhere=partial(other_hosts, settings.peer_hosts_file, settings.advertise_peer_urls),
+        )
+        self._thread = PeerThread(self.transport)
+        options = NodeOptions(
+            tick_seconds=settings.heartbeat_seconds,
+            request_seconds=settings.request_seconds,
+            max_request_bytes=settings.values["max-request-bytes"],
+            name=settings.name,
+            client_urls=settings.advertise_client_urls,
+            snapshots=SnapshotPolicy(entries=settings.values["snapshot-count"]),
+            seeds=origin.seeds,
+        )
+        self.node = RaftNode(replica, self.transport, self.clock, self.rng, options)
+        self.transport.listener = self.node
+        self.node.hide = self._clients.cut_off
+        self.questions = PeerQueries(self.node, settings.peer_client_tls)
+        publish(partial(member_metrics.families, self.node))
+
+    def _lock_data_dir(self) -> None:
+        """Two processes would destroy the log. The kernel releases the lock when the process ends, in whatever way."""
+        DiskFileSystem().make_directory(str(self.settings.data_dir))
+        self._lock = os.open(self.settings.data_dir / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        try:
+            fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise StartError(
+                f"another process uses --data-dir {self.settings.data_dir}; stop it first, or give another folder"
+            ) from None
+
+    def _replica(self, origin: BootstrapResult) -> Replica:
+        config = RaftConfig(
+            member_id=origin.restart.identity.member_id,
+            election_ticks=self.settings.election_ticks,
+            pre_vote=self.settings.values["pre-vote"],
+            lease_reads=self.settings.values["lease-reads"],
+            catch_up_entries=self.settings.catch_up_entries,
+        )
+        return Replica(config, self.rng, self.storage, origin.restart, self.machine)
+
+    async def listen(
+        self,
+        client_services: Sequence[RpcService],
+        alarms: Callable[[], Sequence[str]],
+        has_users: Callable[[], bool],
+        authenticates: Callable[[Mapping[str, str]], bool],
+    ) -> None:
+        """Starts serving on the sockets that `bind` has opened. For `authenticates`, see `GrpcServer`."""
+        settings, clients = self.settings, self._clients
+        handler = PeerHandler(self.node, self.storage, self.clock)
+        peer_services = [RpcService(PEER, handler), RpcService(PEER_STORE, self.questions)]
+        self._peers.offer(peer_services)
+        if settings.has_peer_thread:
+            self.transport.before_peers = partial(self._start_thread, peer_services)
+        await self._peers.start()
+        clients.authenticates = authenticates
+        clients.offer(client_services)
+        if settings.values["metrics"] == "extensive":
+            member_metrics.record_durations(clients)
+        publish(partial(member_metrics.grpc_families, clients))
+        monitoring = Monitoring(self.node, metrics.exposition, alarms)
+        plain = monitoring.answer
+        if settings.values["enable-grpc-gateway"]:
+            plain = Gateway(client_services, clients, has_users, plain).answer
+        clients.plain = settings.browsers.guard(plain)
+        await clients.start()
+        self._monitors.plain = monitoring.answer
+        await self._monitors.start()
+
+    def _start_thread(self, services: Sequence[RpcService]) -> None:
+        if not self._peers.is_stopping:
+            self._clients.polling = None  # a loop that polls keeps the interpreter lock from the other one
+            self._thread.start(self._peers, services)
+
+    async def watch_thread(self) -> None:
+        if await self._thread.has_failed():
+            raise StoppedError("the thread for connections between members has failed; the log says why")
+
+    async def stop_serving(self) -> None:
+        """Stops serving clients first, then peers. Running calls may finish, so the node must still run."""
+        await self._clients.stop(0.5)
+        await self._peers.stop(0.5)
+        if hasattr(self, "transport"):
+            await self._thread.stop()
+
+    async def stop(self) -> None:
+        await self.stop_serving()
+        await self._monitors.stop(0)
+        await asyncio.to_thread(self.storage.close)
+        if self._lock >= 0:
+            os.close(self._lock)
+            self._lock = -1

@@ -1,0 +1,57 @@
+"""Memory-mapped files for values spilled from the heap. The page cache keeps frequently read values in memory."""
+
+import errno
+import logging
+import mmap
+import os
+import resource
+import shutil
+import tempfile
+import threading
+import weakref
+from pathlib import Path
+
+from component_base.free_memory import empty_at_rest
+
+log = logging.getLogger(__name__)
+#: What stays free on the disk: a member that cannot write its log stops.
+FREE_BYTES = 256 << 20
+
+
+class SpillFiles:
+    """Stores each chunk in an unnamed file, which is freed with the last reference to the chunk, or by a crash."""
+
+    def __init__(self, folder: Path) -> None:
+        """`folder` must exist when the first chunk is added."""
+        self._folder = folder
+        #: `add` may run on the thread that reads a snapshot.
+        self._lock = threading.Lock()
+        self._maps: weakref.WeakSet[mmap.mmap] = weakref.WeakSet()
+        #: Each keeps a file open, and the log and connections need some, too.
+        self._most = resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 2
+        empty_at_rest(self.unmap)
+
+    def add(self, data: bytes) -> bytes | mmap.mmap:
+        """Writes data to a file and returns its memory map, or returns `data` itself if no file can be written."""
+        try:
+            if len(self._maps) >= self._most:
+                raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
+            if shutil.disk_usage(self._folder).free < FREE_BYTES:
+                raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+            # Where files have to be created with a name first, a start removes what ends in .tmp from this folder.
+            with tempfile.TemporaryFile(dir=self._folder, suffix=".tmp") as file:
+                file.write(data)
+                file.flush()
+                mapped = mmap.mmap(file.fileno(), len(data), access=mmap.ACCESS_READ)
+        except OSError as problem:
+            log.warning("older values stay in memory, since %s takes no file: %s", self._folder, problem)
+            return data
+        with self._lock:
+            self._maps.add(mapped)
+        return mapped
+
+    def unmap(self) -> None:
+        """Drops the mapped pages from resident memory (MADV_DONTNEED); they stay readable."""
+        with self._lock:
+            for mapped in self._maps:
+                mapped.madvise(mmap.MADV_DONTNEED)

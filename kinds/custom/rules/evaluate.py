@@ -1,0 +1,84 @@
+"""Applies the rules of `x-kubernetes-validations` to objects."""
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any
+
+from apimachinery.fields import FieldError, Path
+from kinds.custom.schema import Schema
+from kinds.custom.validate import ABSENT, correlated, is_unchanged
+
+if TYPE_CHECKING:
+    from apimachinery.cel.environment import Budget
+
+
+def walk(schema: Schema, value: Any, old: Any, path: Path) -> Iterator[FieldError]:
+    """The errors from all rules for an object, outer nodes before inner ones; nulls are skipped.
+
+    `old` is `ABSENT` on creation, and for values whose old state cannot be found (items of atomic lists, new fields).
+    Rules that use `oldSelf` are then skipped, unless they declare it as optional. Unchanged values may break the other
+    rules: these errors are `tolerated`. All rules of an object share one budget.
+    """
+    return _run(schema, value, old, path, root=True, ratchets=True)
+
+
+def walk_default(schema: Schema, path: Path) -> list[FieldError]:
+    """The errors from all rules for a schema's default value.
+
+    An object can get the default on creation and keep it on updates, so the rules are evaluated for it first as an
+    unchanged value and then as a new one. No error is tolerated because the value is unchanged.
+    """
+    value, root = schema.default, schema.embedded
+    return list(_run(schema, value, value, path, root=root, ratchets=False)) or list(
+        _run(schema, value, ABSENT, path, root=root, ratchets=False)
+    )
+
+
+def _run(schema: Schema, value: Any, old: Any, path: Path, *, root: bool, ratchets: bool) -> Iterator[FieldError]:
+    if not schema.has_rules or value is None:
+        return
+    # Imported late: CEL is only needed once a kind has rules.
+    from apimachinery.cel.environment import Budget
+    from kinds.custom.rules.compiled import AbortValidationError
+
+    try:
+        yield from _Walk(Budget(), ratchets).node(schema, value, old, path, unchanged=False, root=root)
+    except AbortValidationError:
+        return
+
+
+class _Walk:
+    """One evaluation of an object's rules. `ratchets`: unchanged values may keep violating rules that they violated
+    before.
+    """
+
+    def __init__(self, budget: "Budget", ratchets: bool) -> None:
+        self._budget = budget
+        self._ratchets = ratchets
+
+    def node(
+        self, schema: Schema, value: Any, old: Any, path: Path, *, unchanged: bool, root: bool = False
+    ) -> Iterator[FieldError]:
+        if not schema.has_rules or value is None:
+            return
+        if schema.rules:
+            unchanged = unchanged or (self._ratchets and is_unchanged(value, old, schema))
+            former = None if old is ABSENT else old
+            # Compiled when first needed, and kept as long as the schema.
+            if schema.compiled is None:
+                from kinds.custom.rules.compiled import RuleNode
+
+                schema.compiled = RuleNode(schema, root=root or schema.embedded)
+            node: RuleNode = schema.compiled
+            yield from node.run(value, former, path, self._budget, unchanged=unchanged)
+        if isinstance(value, dict):
+            before = old if isinstance(old, dict) else {}
+            for name, item in value.items():
+                known = schema.child(name)
+                if known is not None and known.has_rules:
+                    place = path.child(name) if name in schema.properties else path.key(name)
+                    yield from self.node(known, item, before.get(name, ABSENT), place, unchanged=unchanged)
+        elif isinstance(value, list) and schema.items is not None and schema.items.has_rules:
+            unchanged = unchanged or (self._ratchets and is_unchanged(value, old, schema))
+            items = correlated(value, old, schema)
+            for index, item in enumerate(value):
+                yield from self.node(schema.items, item, items[index], path.index(index), unchanged=unchanged)

@@ -1,0 +1,121 @@
+"""Makes this node answer for addresses of the load balancers' pool.
+
+The controller for load balancers chooses one node for each address. That node has an IPv4 address on its loopback
+device: Linux then answers ARP requests for it on all devices. Questions for an IPv6 address are only answered on the
+device that has it, so it is on the one of its network, and deprecated: nothing takes such an address as its own source.
+A node that takes an address over announces this to its neighbours, which would otherwise go on sending to the old one.
+"""
+
+import logging
+import socket
+import struct
+from collections.abc import Collection, Iterable, Iterator
+from ipaddress import ip_address, ip_network
+from typing import Any
+
+from component_base.arp import ETHERNET, announcement
+from kube_proxy.entry import PROTOCOL
+from kube_proxy.views import Service
+
+log = logging.getLogger(__name__)
+
+#: Marks our IPv4 addresses.
+HELD_LABEL = "lo:skiff"
+_IFF_UP = 0x1
+#: From linux/if_addr.h.
+_IFA_F_NODAD, _FOREVER = 0x02, 0xFFFFFFFF
+
+
+def desired_ips(services: Iterable[Service], node: str, v6: bool) -> frozenset[str]:
+    """Returns the load balancer IPs of one family that are assigned to this node."""
+    ours = (service for service in services if service.metadata.annotations.home == node)
+    mark = ":" if v6 else "."  # some have a host name instead
+    return frozenset(one.ip for service in ours for one in service.status.loadBalancer.ingress if mark in one.ip)
+
+
+class LoadBalancerIPs:
+    """Manages the load balancer IPs of one family on this node's interfaces. Calls block on netlink for a few
+    milliseconds.
+    """
+
+    def __init__(self, v6: bool = False) -> None:
+        self._family = socket.AF_INET6 if v6 else socket.AF_INET
+        self._length = 128 if v6 else 32
+        #: The addresses of which all neighbours know.
+        self._announced: set[str] = set()
+
+    def reconcile(self, addresses: Collection[str]) -> None:
+        """Adds and removes IPs to match `addresses`, and announces them by ARP or NDP. Errors are logged; the next call
+        retries.
+        """
+        from pyroute2 import IPRoute  # imported late: large
+        from pyroute2.netlink.exceptions import NetlinkError
+
+        self._announced.intersection_update(addresses)
+        try:
+            with IPRoute() as kernel:
+                present = {
+                    str(one.get_attr("IFA_ADDRESS")): one["index"]
+                    for one in kernel.get_addr(family=self._family)
+                    if one.get_attr("IFA_LABEL") == HELD_LABEL or one.get_attr("IFA_PROTO") == PROTOCOL
+                }
+                for address in present.keys() - set(addresses):
+                    kernel.addr("delete", index=present[address], address=address, prefixlen=self._length)
+                for address in sorted(set(addresses) - present.keys()):
+                    index = kernel.link_lookup(ifname="lo")[0]
+                    more: dict[str, Any] = {"label": HELD_LABEL}
+                    if self._family == socket.AF_INET6:
+                        index = next((link["index"] for link in self._links(kernel, address)), index)
+                        more = {"proto": PROTOCOL, "flags": _IFA_F_NODAD, "preferred": 0, "valid": _FOREVER}
+                    try:
+                        kernel.addr("add", index=index, address=address, prefixlen=self._length, **more)
+                        log.info("this node answers for %s now", address)
+                    except NetlinkError as error:  # such as an address that the host has already
+                        log.warning("the load balancers' address %s is not held here: %s", address, error)
+                        addresses = set(addresses) - {address}
+                # Also those that an earlier process has added: it may have ended before it announced them.
+                for address in sorted(set(addresses) - self._announced):
+                    if self._announce(kernel, address):
+                        self._announced.add(address)
+        except (NetlinkError, OSError) as error:
+            log.warning("the load balancers' addresses %s are not all held here: %s", sorted(addresses), error)
+
+    def _links(self, kernel: Any, address: str) -> Iterator[Any]:
+        """The devices whose network contains the address."""
+        for link in kernel.get_links():
+            # Tunnels know no ARP, and most have no hardware address; nobody hears a device that is down.
+            if link["ifi_type"] != ETHERNET or not link["flags"] & _IFF_UP:
+                continue
+            found = kernel.get_addr(family=self._family, index=link["index"])
+            found = (one for one in found if one["prefixlen"] < self._length)
+            networks = [f"{one.get_attr('IFA_ADDRESS')}/{one['prefixlen']}" for one in found]
+            if any(ip_address(address) in ip_network(one, strict=False) for one in networks):
+                yield link
+
+    def _announce(self, kernel: Any, address: str) -> bool:
+        """Tells the neighbours on each network that contains the address. Returns whether all were told: a device that
+        fails does not keep the others from it.
+        """
+        all_announced = True
+        for link in self._links(kernel, address):
+            name = link.get_attr("IFLA_IFNAME")
+            try:
+                _send_announcement(name, bytes.fromhex(link.get_attr("IFLA_ADDRESS").replace(":", "")), address)
+            except OSError as error:
+                all_announced = False
+                log.warning("%s is not announced on %s yet: %s", address, name, error)
+        return all_announced
+
+
+def _send_announcement(device: str, hardware: bytes, address: str) -> None:
+    if ":" not in address:
+        with socket.socket(socket.AF_PACKET, socket.SOCK_RAW) as wire:
+            wire.bind((device, 0))
+            wire.send(announcement(hardware, address))
+        return
+    # An advertisement that nobody asked for, and that overrides what neighbours remember (RFC 4861, 4.4 and 7.2.6).
+    message = struct.pack("!BBHI", 136, 0, 0, 0x20000000) + socket.inet_pton(socket.AF_INET6, address)
+    with socket.socket(socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6) as wire:
+        wire.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, device.encode())
+        wire.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_HOPS, 255)
+        wire.sendto(message + b"\x02\x01" + hardware, ("ff02::1", 0))

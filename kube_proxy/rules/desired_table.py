@@ -1,0 +1,129 @@
+"""The desired state of an nftables table, with change tracking: an update's cost depends on the change, not on the
+table's size.
+"""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from kube_proxy.rules.ruleset import Ruleset
+
+
+@dataclass(frozen=True, slots=True)
+class ElementChange:
+    """Elements that leave and join a set or map. One that gets another value does both."""
+
+    name: str
+    declaration: str
+    removed: tuple[str, ...]
+    added: Mapping[str, str]
+
+
+@dataclass(frozen=True, slots=True)
+class TableChange:
+    """The diff between two states of an nftables table. New objects are declared before chains are filled, since rules
+    may refer to any chain; deletions come last.
+    """
+
+    new_sets: Mapping[str, str]
+    #: New chains, and those with other rules than before.
+    chains: Mapping[str, tuple[str, ...]]
+    #: The names in `chains` that the kernel already has, with other rules.
+    refilled: tuple[str, ...]
+    elements: tuple[ElementChange, ...]
+    old_chains: tuple[str, ...]
+    old_sets: tuple[str, ...]
+
+    def __bool__(self) -> bool:
+        return bool(self.new_sets or self.chains or self.elements or self.old_chains or self.old_sets)
+
+
+def difference(old: Ruleset, new: Ruleset) -> TableChange:
+    chains = {name: rules for name, rules in new.chains.items() if old.chains.get(name) != rules}
+    elements = (
+        element_change(name, new.sets[name], old.elements.get(name, {}), wanted)
+        for name, wanted in new.elements.items()
+    )
+    return TableChange(
+        {name: words for name, words in new.sets.items() if name not in old.sets},
+        chains,
+        tuple(name for name in chains if name in old.chains),
+        tuple(one for one in elements if one.removed or one.added),
+        tuple(name for name in old.chains if name not in new.chains),
+        tuple(name for name in old.sets if name not in new.sets),
+    )
+
+
+def element_change(name: str, declaration: str, old: Mapping[str, str], new: Mapping[str, str]) -> ElementChange:
+    removed = tuple(key for key, content in old.items() if new.get(key) != content)
+    added = {key: content for key, content in new.items() if old.get(key) != content}
+    return ElementChange(name, declaration, removed, added)
+
+
+def _sides(before: Mapping[str, Any], current: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
+    """What the kernel has under the names of `before`, and what it is to have."""
+    old = {name: content for name, content in before.items() if content is not None}
+    return old, {name: current[name] for name in before if name in current}
+
+
+class DesiredTable:
+    def __init__(self) -> None:
+        self._rules = Ruleset()
+        #: Called before anybody reads the rules: work that many changes need only once.
+        self.settle: Callable[[], None] = lambda: None
+        #: For each change, what the kernel still has; None if it has nothing of that name.
+        self._chains: dict[str, tuple[str, ...] | None] = {}
+        self._sets: dict[str, str | None] = {}
+        self._elements: dict[str, dict[str, str | None]] = {}
+
+    @property
+    def rules(self) -> Ruleset:
+        self.settle()
+        return self._rules
+
+    def put_chain(self, name: str, rules: tuple[str, ...]) -> None:
+        old = self._rules.chains.get(name)
+        if old != rules:
+            self._chains.setdefault(name, old)
+            self._rules.chains[name] = rules
+
+    def drop_chain(self, name: str) -> None:
+        self._chains.setdefault(name, self._rules.chains.pop(name))
+
+    def put_set(self, name: str, declaration: str) -> None:
+        """Adds an empty set or map. A name is never reused for another declaration."""
+        self._sets.setdefault(name, None)
+        self._rules.sets[name] = declaration
+        self._rules.elements[name] = {}
+
+    def drop_set(self, name: str) -> None:
+        self._sets.setdefault(name, self._rules.sets.pop(name))
+        del self._rules.elements[name]
+        self._elements.pop(name, None)
+
+    def put(self, where: str, key: str, verdict: str = "") -> None:
+        elements = self._rules.elements[where]
+        old = elements.get(key)
+        if old != verdict:
+            self._elements.setdefault(where, {}).setdefault(key, old)
+            elements[key] = verdict
+
+    def drop(self, where: str, key: str) -> None:
+        """Removes an element from a set or map, if present."""
+        old = self._rules.elements[where].pop(key, None)
+        if old is not None:
+            self._elements.setdefault(where, {}).setdefault(key, old)
+
+    def changes(self) -> TableChange:
+        """What has changed since `sent`."""
+        rules, old, new = self.rules, Ruleset(), Ruleset()
+        old.chains, new.chains = _sides(self._chains, rules.chains)
+        old.sets, new.sets = _sides({**{name: rules.sets[name] for name in self._elements}, **self._sets}, rules.sets)
+        for name, before in self._elements.items():
+            old.elements[name], new.elements[name] = _sides(before, rules.elements[name])
+        return difference(old, new)
+
+    def sent(self) -> None:
+        """Marks the current state as written to the kernel."""
+        self.settle()
+        self._chains, self._sets, self._elements = {}, {}, {}

@@ -1,0 +1,59 @@
+"""The load balancer class, annotation and IP pool shared by `skiff`, the load balancer controller and kube-proxy."""
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
+
+#: The value of spec.loadBalancerClass for which the cluster itself gives addresses, as it does without a class.
+CLASS = "skiff.dev/load-balancer"
+#: An annotation of a Service with an address of the pool: the node that answers for the address.
+ANNOUNCING_NODE_ANNOTATION = "load-balancer.skiff.dev/node"
+MAX_ADDRESSES = 65536
+Address = IPv4Address | IPv6Address
+
+
+class LoadBalancerIPPool:
+    """The addresses for Services of type LoadBalancer, in the order in which they are given out."""
+
+    def __init__(self, parts: Sequence[str]) -> None:
+        """Each part is an address, a range FIRST-LAST or a CIDR. Raises ValueError with a sentence."""
+        self._ranges = [_range(part.strip()) for part in parts]
+        #: The number of addresses by family.
+        self.sizes: Counter[str] = Counter()
+        for first, last in self._ranges:
+            self.sizes[f"IPv{first.version}"] += int(last) - int(first) + 1
+        if (size := self.sizes.total()) > MAX_ADDRESSES:
+            raise ValueError(f"the pool has {size} addresses; {MAX_ADDRESSES} is the most")
+
+    def of_family(self, family: str) -> Iterator[str]:
+        """The addresses of `IPv4` or `IPv6`."""
+        for first, last in self._ranges:
+            if family == f"IPv{first.version}":
+                yield from (str(first + more) for more in range(int(last) - int(first) + 1))
+
+    def find(self, address: str) -> str:
+        """Returns an IP in canonical form if it is in the pool, otherwise ""."""
+        try:
+            found = ip_address(address)
+        except ValueError:
+            return ""
+        numbers = ((int(first), int(last)) for first, last in self._ranges if first.version == found.version)
+        return str(found) if any(first <= int(found) <= last for first, last in numbers) else ""
+
+
+def _range(part: str) -> tuple[Address, Address]:
+    try:
+        if "/" in part:
+            network = ip_network(part)
+            # The first and last address of an IPv4 network belong to no host, the first one of IPv6 to all routers.
+            spare = network.num_addresses > 2
+            return network[int(spare)], network[-1 - int(spare and network.version == 4)]
+        start, _, end = part.partition("-")
+        first, last = ip_address(start.strip()), ip_address((end or start).strip())
+        if first.version != last.version:
+            raise ValueError("its ends belong to different families")
+    except ValueError as error:
+        raise ValueError(f"{part!r} is no address, range FIRST-LAST or CIDR: {error}") from error
+    if int(last) < int(first):
+        raise ValueError(f"{part!r} ends before it begins")
+    return first, last

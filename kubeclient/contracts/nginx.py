@@ -1,0 +1,314 @@
+"""Translates ingress-nginx annotations into route fields, for serving and for migration, without side effects.
+
+An invalid value is reported and the rest is served. If the annotation restricts access, all requests get 503 until it
+is fixed: a protected application must not become public when it moves to another cluster.
+"""
+
+import base64
+import re
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from ipaddress import ip_network
+from urllib.parse import urlsplit
+
+from msgspec.structs import replace
+
+from kubeclient.contracts.foreign_annotations import is_for_controller, restricts_access
+from kubeclient.contracts.routes import (
+    ABSENT,
+    AuthRequest,
+    BasicAuthUsers,
+    Cors,
+    PathRewrite,
+    Redirect,
+    RouteAccessPolicy,
+    RouteBackend,
+    RouteFilters,
+    RouteRule,
+    ValueMatch,
+    WeightedBackend,
+)
+
+CLASS = "nginx"
+PREFIX = "nginx.ingress.kubernetes.io/"
+Data = Mapping[str, str]
+INVALID, IGNORED = "InvalidAnnotation", "AnnotationIgnored"
+UNENFORCEABLE = "UnsupportedAccessControl"
+CLOSED = "until this is changed, all requests get status 503"
+MAX_ENTRIES = 500
+#: The spellings of Go's strconv.ParseBool, in lower case.
+_BOOLEANS = {"true": True, "t": True, "1": True, "false": False, "f": False, "0": False}
+MAX_USERS = 1000
+_PROTOCOLS = {"HTTP": "http", "HTTPS": "https", "GRPC": "h2c", "GRPCS": "https"}
+_UNITS = {"": 0, "k": 10, "m": 20, "g": 30}
+_METHODS = "GET,PUT,POST,DELETE,PATCH,OPTIONS"
+_HEADERS = "DNT,Keep-Alive,User-Agent,X-Requested-With,If-Modified-Since,Cache-Control,Content-Type,Range,Authorization"
+_SECONDS, _NUMBER, _NAME = r"[1-9]\d{0,5}", r"\d{1,8}", r"[\w-]{1,64}"
+_HOST, _PATH = r"[\w-]+(\.[\w-]+)*", r"/[\w./~!&'()*+,;=:@-]*"
+_ALIAS = rf"(\*\.)?{_HOST}"
+_ALIASES = rf"{_ALIAS}(\s*,\s*{_ALIAS}){{0,19}}"
+#: Variables that `routes.lua` knows; others would stay in the address.
+_VARIABLE = r"\$(http_host|host|scheme|pass_access_scheme|request_uri|escaped_request_uri)\b"
+_ASKED = rf"https?://({_HOST}|\$(http_)?host)(:\d{{1,5}})?(/([\w./~!&'()*+,;=:@?%-]|{_VARIABLE})*)?"
+_SIGNIN = rf"(https?|\$scheme)://([\w./~!&'()*+,;=:@?%-]|{_VARIABLE})+"
+_ADDRESS = rf"https?://{_HOST}(:[1-5]?\d{{1,4}})?({_PATH}(\?[\w./~!&'()*+,;=:@?%-]*)?|\$request_uri)?"
+#: `NAME:HASH`, with a hash that takes little time: a proxy computes one for each request.
+_USER = re.compile(
+    r"[\w.@+-]{1,128}:(\$2[aby]\$(0[4-9]|10)\$[\w./]{53}|\$([156]|apr1)\$[\w./]{1,16}\$[\w./]{22,86}|[\w./]{13})",
+    re.ASCII,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Canary:
+    """Another backend for some requests: the first condition that is met decides, else `weight` of `total` go there."""
+
+    conditions: tuple[tuple[ValueMatch, bool], ...]
+    weight: int
+    total: int
+
+    def beside(self, new: RouteRule, present: Iterable[RouteRule]) -> Iterator[RouteRule]:
+        """Yields a host's rules, splitting the traffic of rules on the canary's path with the canary backend."""
+        for main in present:
+            if (main.path, main.kind, main.headers) == (new.path, new.kind, ()) and main.shares:
+                for match, is_new in self.conditions:
+                    yield replace(main, headers=(match,), shares=new.shares if is_new else main.shares)
+                new_share = replace(new.shares[0], weight=min(self.weight, self.total))
+                share = replace(main.shares[0], weight=self.total - new_share.weight)
+                main = replace(main, shares=(share, new_share))
+            yield main
+
+
+def server_aliases(given: Data) -> list[str]:
+    """Returns the hosts in the annotation `server-alias`; none if it is invalid."""
+    text = given.get(f"{PREFIX}server-alias", "").strip()
+    return text.lower().replace(",", " ").split() if re.fullmatch(_ALIASES, text, re.ASCII) else []
+
+
+class NginxAnnotations:
+    """The parsed ingress-nginx annotations of the Ingress `key`.
+
+    With `is_nginx` (class nginx), HTTP redirects to HTTPS by default. `secret` returns a Secret's data by key, or {}.
+    `hosts` are the hostnames of all Ingresses.
+    """
+
+    def __init__(self, key: str, given: Data, is_nginx: bool, secret: Callable[[str], Data], hosts: set[str]) -> None:
+        self._key, self._given, self._secret = key, given, secret
+        #: No request may be served.
+        self.is_closed = False
+        self._known: set[str] = set()
+        #: (reason, message) of events.
+        self.complaints: list[tuple[str, str]] = []
+        #: The names of annotations without an effect.
+        self.refused: set[str] = set()
+        read = self._read
+        self._filters = RouteFilters(
+            redirect=self._redirect(),
+            admission=self._admission(),
+            host=read("upstream-vhost", rf"{_HOST}(:\d+)?"),
+            cors=self._cors(),
+        )
+        self._plain = RouteRule(
+            backend_timeout=max(int(read(f"proxy-{one}-timeout", _SECONDS, "0")) for one in ("read", "send")),
+            connect_timeout=int(read("proxy-connect-timeout", _SECONDS, "0")),
+            cookie=read("session-cookie-name", _NAME, "INGRESSCOOKIE") if read("affinity", "cookie") else "",
+        )
+        self._has_expressions = self._boolean("use-regex")
+        self._rewrite = re.sub(r"\$(\d)", r"\\\1", read("rewrite-target", r"/([\w./~!&'()*+,;=:@-]|\$\d)*"))
+        self._always_to_https = self._boolean("force-ssl-redirect", if_invalid=True)
+        self._to_https = self._boolean("ssl-redirect", is_nginx, if_invalid=is_nginx)
+        #: That of `RouteBackend`; "": the Service says it.
+        self.protocol = _PROTOCOLS.get(read("backend-protocol", "|".join(_PROTOCOLS)), "")
+        self.app_root = read("app-root", _PATH)
+        aliases = server_aliases(given) if read("server-alias", _ALIASES) else []
+        self.aliases = [one for one in aliases if one not in hosts]
+        if taken := hosts.intersection(aliases):
+            self._refuse("server-alias", f"an Ingress has the host {', '.join(sorted(taken))}")
+        self.canary = self._canary()
+        #: Codes for which a Service has the pages, and its name.
+        self.errors = tuple(map(int, self._words("custom-http-errors", r"[345]\d\d")))
+        self.pages = read("default-backend", _HOST)
+        if bool(self.errors) != bool(self.pages):
+            self._refuse("custom-http-errors", "it has an effect only together with the annotation default-backend")
+        for name in sorted(given.keys() - self._known):
+            self._report_unknown(name)
+        if self.is_protected and self.refused & {f"{PREFIX}use-regex", f"{PREFIX}rewrite-target"}:
+            self._has_expressions = True  # taken literally, the paths would match nothing, and so protect nothing
+
+    @property
+    def users(self) -> BasicAuthUsers | None:
+        return self._filters.admission.users if self._filters.admission is not None else None
+
+    @property
+    def is_protected(self) -> bool:
+        """Whether some clients must not reach the Ingress's paths."""
+        admission = self._filters.admission
+        return self.is_closed or (admission is not None and admission.restricts_clients)
+
+    def reject_users(self, why: str) -> None:
+        """Closes the routes, and keeps their password hashes away from the proxies."""
+        self._refuse("auth-secret", why, guards=True)
+        self._filters = replace(self._filters, admission=None)
+
+    def _report_unknown(self, name: str) -> None:
+        value = self._given[name]
+        # Charts often repeat an annotation for several controllers.
+        equivalent = PREFIX + name.rpartition("/")[2]
+        is_enforced = equivalent in self._known and self._given.get(equivalent) == value
+        if restricts_access(name, value) and not (is_enforced and self.is_protected):
+            self.is_closed = True
+            text = f"annotation {name} may restrict access in a way that skiff cannot enforce; remove it, or use "
+            text += f"{PREFIX}auth-type, auth-url or allowlist-source-range instead; {CLOSED}"
+            self.complaints.append((INVALID if name.startswith(PREFIX) else UNENFORCEABLE, text))
+            self.refused.add(name)
+        elif is_for_controller(name):
+            self.complaints.append((IGNORED, f"annotation {name} is for another controller and has no effect"))
+            self.refused.add(name)
+
+    def is_expression(self, path: str) -> bool:
+        return self._has_expressions or self._rewrite not in ("", path)
+
+    def moves(self, has_tls: bool) -> bool:
+        """Whether clients without TLS are redirected to https."""
+        return self._always_to_https or (has_tls and self._to_https)
+
+    def rule(self, path: str, kind: str, backend: RouteBackend, has_tls: bool) -> RouteRule:
+        filters = self._filters
+        if filters.redirect is None and self.moves(has_tls):
+            filters = replace(filters, redirect=Redirect(308, "https", only_plain=True))
+        if kind == "start" and self._rewrite not in ("", path):
+            filters = replace(filters, path=PathRewrite("regex", self._rewrite))
+        if self.protocol and backend != ABSENT:
+            backend = replace(backend, protocol=self.protocol)
+        shares = (WeightedBackend(ABSENT if self.is_closed else backend),)
+        given = filters if filters != RouteFilters() else None
+        return replace(self._plain, path=path, kind=kind, filters=given, shares=shares)
+
+    def _read(self, name: str, pattern: str, default: str = "", guards: bool = False) -> str:
+        """`guards`: it keeps requests away."""
+        self._known.add(PREFIX + name)
+        text = self._given.get(PREFIX + name, "").strip()
+        if text and not re.fullmatch(pattern, text, re.ASCII):
+            self._refuse(name, f"{text[:80]!r} is not possible, only {pattern or 'nothing'}", guards)
+            return default
+        return text or default
+
+    def _words(self, name: str, word: str, default: str = "", guards: bool = False) -> tuple[str, ...]:
+        text = self._read(name, rf"[\s,]*({word})(\s*,[\s,]*({word})){{0,499}}[\s,]*", default, guards)
+        return tuple(text.replace(",", " ").split())
+
+    def _boolean(self, name: str, default: bool = False, if_invalid: bool = False) -> bool:
+        text = self._read(name, "(?s).*").lower()
+        if text and text not in _BOOLEANS:
+            self._refuse(name, f"{text[:80]!r} is neither true nor false")
+        return _BOOLEANS.get(text, if_invalid) if text else default
+
+    def _valid_entries(self, name: str, pattern: str, default: str = "") -> tuple[str, ...]:
+        """Reads a list of what is allowed. Invalid entries are dropped: the default would allow more than was meant."""
+        entries = [entry.strip() for entry in self._read(name, "(?s).*", default).split(",")[:MAX_ENTRIES]]
+        valid = tuple(entry for entry in entries if re.fullmatch(pattern, entry, re.ASCII))
+        if invalid := [entry for entry in entries if entry and entry not in valid]:
+            self._refuse(name, f"dropped {', '.join(invalid)[:200]!r}; entries must match {pattern}")
+        return valid
+
+    def _refuse(self, name: str, why: str, guards: bool = False) -> None:
+        end = f"; {CLOSED}" if guards else ""
+        self.complaints.append((INVALID, f"annotation {PREFIX}{name}: {why}{end}"))
+        self.refused.add(PREFIX + name)
+        self.is_closed |= guards
+
+    def _redirect(self) -> Redirect | None:
+        """Nginx's variable for the request's path and query is possible after a host, and no other one."""
+        code = int(self._read("permanent-redirect-code", "30[12378]", "301"))
+        lasting, passing = (self._read(f"{one}-redirect", _ADDRESS) for one in ("permanent", "temporal"))
+        address, code = (passing, 302) if passing else (lasting, code)
+        if not address.endswith("$request_uri"):
+            return Redirect(code, location=address) if address else None
+        parts = urlsplit(address.removesuffix("$request_uri"))
+        return Redirect(code, parts.scheme, parts.hostname or "", parts.port or 0)
+
+    def _cors(self) -> Cors | None:
+        origins = self._valid_entries("cors-allow-origin", rf"\*|https?://(\*\.)?{_HOST}(:\d+)?", "*")
+        methods = self._valid_entries("cors-allow-methods", "[A-Z]+", _METHODS)
+        headers = self._valid_entries("cors-allow-headers", r"\*|[\w-]+", _HEADERS)
+        exposed = self._valid_entries("cors-expose-headers", r"\*|[\w-]+")
+        # With nginx, browsers send no cookies if all origins are allowed. Our answers name the origin, so they would.
+        trusts = self._boolean("cors-allow-credentials", default=True) and "*" not in origins
+        age = int(self._read("cors-max-age", _NUMBER, "1728000"))
+        is_wanted = self._boolean("enable-cors")
+        return Cors(origins, methods, headers, exposed, trusts, age) if is_wanted else None
+
+    def _admission(self) -> RouteAccessPolicy | None:
+        ranges: dict[str, tuple[str, ...]] = {}
+        for name in ("whitelist", "allowlist", "denylist"):
+            given = self._words(f"{name}-source-range", r"[\da-fA-F:.]+(/\d+)?", guards=True)
+            try:
+                ranges[name] = tuple(str(ip_network(one, strict=False)) for one in given)
+            except ValueError as error:
+                self._refuse(f"{name}-source-range", str(error), guards=True)
+        self._read("auth-tls-secret", "", guards=True)
+        size = self._read("proxy-body-size", r"\d{1,9}[kmgKMG]?", "0").lower()
+        if self._given.get(f"{PREFIX}backend-protocol", "").strip().startswith("GRPC"):
+            size = "0"  # nobody knows the length of its streams
+        rate = int(self._read("limit-rps", _NUMBER, "0"))
+        allowed = ranges.get("whitelist", ()) + ranges.get("allowlist", ())
+        made = RouteAccessPolicy(
+            () if {"0.0.0.0/0", "::/0"} <= set(allowed) else allowed,
+            ranges.get("denylist", ()),
+            self._users(),
+            self._read("auth-realm", r"[\w .,:!-]*"),
+            self._auth(),
+            int(size.rstrip("kmg")) << _UNITS[size.lstrip("0123456789")],
+            rate,
+            self._key if rate else "",
+        )
+        return made if made != RouteAccessPolicy() else None
+
+    def _auth(self) -> AuthRequest | None:
+        """With `host` as it is given; who knows the Services and Ingresses finds out which application it is."""
+        scheme, _, address = self._read("auth-url", _ASKED, guards=True).partition("://")
+        host, _, path = address.partition("/")
+        method = self._read("auth-method", "GET|HEAD|POST|PUT|DELETE", "GET")
+        # Only the listed headers are removed from requests. Without the list, a client could state its own identity.
+        headers = self._words("auth-response-headers", r"[\w-]+", guards=bool(address))
+        signin = self._read("auth-signin", _SIGNIN)
+        parameter = self._read("auth-signin-redirect-param", _NAME, "rd")
+        if signin and not re.search(rf"[?&]{re.escape(parameter)}=", signin):
+            signin += f"{'&' if '?' in signin else '?'}{parameter}=$scheme://$http_host$escaped_request_uri"
+        host += f":{443 if scheme == 'https' else 80}" if ":" not in host else ""
+        lower = tuple(one.lower() for one in headers)
+        return AuthRequest(host, f"/{path}", ABSENT, method, lower, signin) if address else None
+
+    def _users(self) -> BasicAuthUsers | None:
+        """From a map of names and hashes, or from the file `auth` as htpasswd writes it."""
+        namespace = self._key.partition("/")[0]
+        name = self._read("auth-secret", rf"({namespace}/)?{_HOST}", guards=True).rpartition("/")[2]
+        is_map = self._read("auth-secret-type", "auth-file|auth-map") == "auth-map"
+        if not self._read("auth-type", "basic", guards=True):
+            return None
+        data = self._secret(f"{namespace}/{name}")
+        plain = {key: base64.b64decode(value).decode(errors="replace").strip() for key, value in data.items()}
+        lines = [f"{user}:{value}" for user, value in plain.items()] if is_map else plain.get("auth", "").split()
+        users = tuple(line for line in lines[:MAX_USERS] if _USER.fullmatch(line))
+        if others := [line.partition(":")[0][:80] for line in lines if line not in users]:
+            text = f"the name or hash of {', '.join(others[:5])} cannot be used; make it with `htpasswd -B`"
+            self._refuse("auth-secret", text)
+        if not users:
+            self._refuse("auth-secret", f'secret "{name}" has no users', guards=True)
+        first_by_name: dict[str, str] = {}
+        for line in users:
+            first_by_name.setdefault(line.partition(":")[0], line)
+        return BasicAuthUsers(tuple(first_by_name.values()), namespace) if users else None
+
+    def _canary(self) -> Canary | None:
+        total = int(self._read("canary-weight-total", _SECONDS, "100"))
+        weight = int(self._read("canary-weight", _NUMBER, "0"))
+        header, cookie = self._read("canary-by-header", _NAME).lower(), self._read("canary-by-cookie", _NAME)
+        value = self._read("canary-by-header-value", ".*")
+        words = (("always", True), ("never", False))
+        found = [(ValueMatch(header, value or word), is_new) for word, is_new in words[: 1 if value else 2] if header]
+        for word, is_new in words if cookie else ():
+            # Each cookie matches in one way only, or a dozen of them would exceed the proxy's limit of steps.
+            one = rf"(?:[^;]*;)*? ?{re.escape(cookie)}={word}(?:;.*)?"
+            found.append((ValueMatch("cookie", one, is_regex=True), is_new))
+        return Canary(tuple(found), weight, total) if self._boolean("canary") else None

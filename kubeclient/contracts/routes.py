@@ -1,0 +1,321 @@
+"""Where requests from outside go, as the nodes' proxies read it: independent of the objects it is made from.
+
+The controllers for Ingresses and Gateways decide once for the cluster what is served, and publish the result in
+namespace `skiff-ingress`: one Secret for each Ingress or Gateway, since it contains private keys. Nodes may read this
+namespace, and so they see the certificates that are used and no other Secrets.
+
+Rules of several documents may meet on one port of the nodes. Then the most specific host counts first, then an exact
+path, then the longest prefix, then the oldest document, and then the order in which its rules stand.
+"""
+
+import base64
+from collections.abc import Mapping
+
+import msgspec
+from msgspec import Struct
+
+from kubeclient.contracts.host_names import HostClaim
+
+#: spec.controller of the IngressClass that is served.
+INGRESS_CONTROLLER = "skiff.dev/ingress"
+#: spec.controllerName of the GatewayClasses that are served.
+GATEWAY_CONTROLLER = "skiff.dev/gateway"
+NAMESPACE = "skiff-ingress"
+#: The Service through which requests for Ingresses reach the nodes' proxies.
+SERVICE = "ingress"
+TYPE = "skiff.dev/routes"
+#: The node's ports of the proxy for ports 80 and 443.
+HTTP_PORT, HTTPS_PORT = 10280, 10281
+#: Those for other ports of Gateways, and for all ports of a Gateway that has an address of its own.
+OTHER_PORTS = range(10282, 10800)
+#: An annotation of EndpointSlices for UDP: how often each endpoint counts, up to `ALL_SHARES` times.
+SHARES = "skiff.dev/shares"
+ALL_SHARES = 1000
+#: The largest document in JSON: a Secret can hold no more data.
+MAX_BYTES = 1024 * 1024
+#: Hashes of Apache's own kind, which crypt(3) does not know.
+APR1 = ":$apr1$"
+_KEY = "routes"
+
+
+class BackendTls(Struct, frozen=True, omit_defaults=True, order=True):
+    """TLS settings for connections from the proxy to a backend.
+
+    `host` is the SNI. The certificate must match it, or one of `names` (DNS names and URIs). `authorities` is a PEM CA
+    bundle; if empty, the node's trust store is used.
+    """
+
+    host: str
+    authorities: str = ""
+    #: PEM of the certificate and key that the proxy shows to the application.
+    client: str = ""
+    names: tuple[str, ...] = ()
+
+
+class RouteBackend(Struct, frozen=True, omit_defaults=True, order=True):
+    """A port of a Service, by the port's name ("" if it has none)."""
+
+    namespace: str
+    service: str
+    port: str = ""
+    protocol: str = "http"  # http, h2c, https (unchecked), tcp
+    tls: BackendTls | None = None
+
+
+#: For shares without a valid reference: requests get status 500.
+INVALID_BACKEND = RouteBackend("", "")
+#: For paths of an Ingress whose Service does not exist: as a Service without endpoints, they answer with status 503.
+ABSENT = RouteBackend("", "", "absent")
+
+
+class ValueMatch(Struct, frozen=True, omit_defaults=True):
+    """A header or query parameter; names of headers are in lower case."""
+
+    name: str
+    value: str
+    is_regex: bool = False
+
+
+class PathRewrite(Struct, frozen=True, omit_defaults=True):
+    """A path rewrite. `kind` is `full` (the whole path), `prefix` (the matched prefix) or `regex` (`value` may refer to
+    capture groups by backslash and number).
+    """
+
+    kind: str
+    value: str
+
+
+class Redirect(Struct, frozen=True, omit_defaults=True):
+    """An HTTP redirect. Empty or 0 fields keep the request's value. The scheme's default port is omitted."""
+
+    code: int = 302
+    scheme: str = ""
+    host: str = ""
+    port: int = 0
+    path: PathRewrite | None = None
+    #: The whole address, instead of the parts above.
+    location: str = ""
+    #: Requests that come with TLS are served.
+    only_plain: bool = False
+
+
+class HeaderChanges(Struct, frozen=True, omit_defaults=True):
+    """HTTP headers to set, add and remove, in that order."""
+
+    set: tuple[tuple[str, str], ...] = ()
+    add: tuple[tuple[str, str], ...] = ()
+    remove: tuple[str, ...] = ()
+
+
+class Cors(Struct, frozen=True, omit_defaults=True):
+    """A route's CORS policy. `origins` may contain wildcards. A lone `*`, also for methods and headers, allows whatever
+    the client requests.
+    """
+
+    origins: tuple[str, ...] = ()
+    methods: tuple[str, ...] = ()
+    headers: tuple[str, ...] = ()
+    exposed: tuple[str, ...] = ()
+    credentials: bool = False
+    max_age: int = 5
+
+
+class Mirror(Struct, frozen=True, omit_defaults=True):
+    """Mirrors `share` of every 100,000 requests to another backend and discards the responses."""
+
+    backend: RouteBackend
+    share: int = 100_000
+
+
+class BasicAuthUsers(Struct, frozen=True):
+    """Basic auth credentials as `NAME:HASH` lines, for crypt(3)."""
+
+    lines: tuple[str, ...]
+    #: All users of a namespace share one CPU budget for password checks.
+    namespace: str = ""
+
+
+def hash_milliseconds(line: str) -> float:
+    """Estimates the CPU time of one password check against a line of `BasicAuthUsers`."""
+    scheme, _, rest = line.partition(":$")[2].partition("$")
+    if scheme.startswith("2"):  # bcrypt, followed by the logarithm of its rounds
+        return 0.07 * (1 << int(rest[:2]))
+    return 4.0
+
+
+class AuthRequest(Struct, frozen=True, omit_defaults=True):
+    """External authentication: a subrequest to an auth service, whose 2xx response admits the request."""
+
+    #: `host` and `path` (with its query) are what the other application gets.
+    host: str
+    path: str
+    backend: RouteBackend = ABSENT
+    method: str = "GET"
+    #: Headers of its answer that the request gets; a client's own ones are removed.
+    headers: tuple[str, ...] = ()
+    #: Where clients go with status 401. It may have nginx's variables `$host`, `$scheme`, `$request_uri` and the like.
+    signin: str = ""
+    #: The Service has not allowed this request, but it was configured before skiff required that.
+    adopted: bool = False
+
+
+class RouteAccessPolicy(Struct, frozen=True, omit_defaults=True):
+    """Which requests are served. The others get status 403 (addresses), 401 (users), 413 (body) or 429 (rate)."""
+
+    #: Ranges of clients' addresses, as `192.0.2.0/24`. Without `allowed` all others than `denied` come in.
+    allowed: tuple[str, ...] = ()
+    denied: tuple[str, ...] = ()
+    users: BasicAuthUsers | None = None
+    realm: str = ""
+    auth: AuthRequest | None = None
+    #: Bytes; 0: any.
+    max_body: int = 0
+    #: Requests a second of one client, as the mean of five seconds. Rules with the same `group` count together.
+    rate: int = 0
+    group: str = ""
+
+    @property
+    def restricts_clients(self) -> bool:
+        return bool(self.allowed or self.denied or self.users or self.auth)
+
+
+class ErrorPages(Struct, frozen=True, omit_defaults=True):
+    """Custom error pages: `backend` replaces responses with these status codes, and gets the code in a header."""
+
+    codes: tuple[int, ...]
+    backend: RouteBackend
+
+
+class RouteFilters(Struct, frozen=True, omit_defaults=True):
+    request: HeaderChanges | None = None
+    response: HeaderChanges | None = None
+    redirect: Redirect | None = None
+    admission: RouteAccessPolicy | None = None
+    #: The Host header that the application gets.
+    host: str = ""
+    path: PathRewrite | None = None
+    cors: Cors | None = None
+    mirrors: tuple[Mirror, ...] = ()
+    errors: ErrorPages | None = None
+
+
+class WeightedBackend(Struct, frozen=True, omit_defaults=True):
+    """A backend with its relative traffic weight within a rule. Its filters run after the rule's."""
+
+    backend: RouteBackend
+    weight: int = 1
+    filters: RouteFilters | None = None
+
+
+class Retry(Struct, frozen=True, omit_defaults=True):
+    """A route's retry policy. Requests without a response are always retried, on another endpoint if possible."""
+
+    codes: tuple[int, ...] = ()
+    attempts: int = 0
+
+
+class RouteRule(Struct, frozen=True, omit_defaults=True):
+    """A routing rule for requests that match all its conditions; empty conditions always match."""
+
+    path: str = ""
+    #: `prefix` (whole elements of a path), `exact`, `regex` (matches the whole path), or `start` (a regular expression
+    #: for the path's beginning, in upper or lower case).
+    kind: str = "prefix"
+    #: The path is for a method of gRPC alone. It ranks as `/`: after all that name a service, however short.
+    any_service: bool = False
+    method: str = ""
+    headers: tuple[ValueMatch, ...] = ()
+    query: tuple[ValueMatch, ...] = ()
+    filters: RouteFilters | None = None
+    #: Empty: a redirect, or status 500.
+    shares: tuple[WeightedBackend, ...] = ()
+    #: Seconds for the whole request, and for each attempt of it; 0: the proxy's own limits.
+    request_timeout: float = 0.0
+    backend_timeout: float = 0.0
+    connect_timeout: float = 0.0
+    #: The name of a cookie that leads a client to the same endpoint again.
+    cookie: str = ""
+    retry: Retry | None = None
+    #: Set for rules with a wildcard or no host: they serve another namespace's host only if that trusts this one.
+    namespace: str = ""
+
+    @property
+    def rank(self) -> tuple[bool, int]:
+        """The order of rules that come from Ingresses or from several documents."""
+        return self.kind != "exact", -1 if self.any_service else -len(self.path)
+
+
+class VirtualHost(Struct, frozen=True, omit_defaults=True):
+    """The routing rules for a hostname: an exact name, `*.DOMAIN`, or "" for all hosts.
+
+    The first matching rule wins. If none matches, a less specific virtual host may serve the request.
+    """
+
+    host: str
+    rules: tuple[RouteRule, ...] = ()
+    #: The `*` stands for one label, as in Ingresses.
+    one_label: bool = False
+
+
+class SiteCertificate(Struct, frozen=True, omit_defaults=True):
+    """A TLS serving certificate. `pem` holds chain and key. Without `hosts`, it serves the names in the certificate."""
+
+    pem: str
+    hosts: tuple[str, ...] = ()
+
+
+class ClientCertValidation(Struct, frozen=True, omit_defaults=True):
+    """Client certificate validation (mTLS) against a PEM CA bundle. Unless `required`, unverified clients are admitted
+    too.
+    """
+
+    authorities: str
+    required: bool = True
+
+
+class ProxyListener(Struct, frozen=True, omit_defaults=True):
+    """A port of the nodes, for requests to `host` (as in `VirtualHost`). The most specific listener gets it.
+
+    `protocol` is `http` or `tcp`. `tls` is "", `terminate` or `pass` (the application has the certificate; `tcp` only).
+    A `tcp` listener without TLS has one site for all hosts, whose first rule says where connections go.
+    """
+
+    port: int
+    protocol: str = "http"
+    tls: str = ""
+    host: str = ""
+    sites: tuple[VirtualHost, ...] = ()
+    certificates: tuple[SiteCertificate, ...] = ()
+    clients: ClientCertValidation | None = None
+    #: The port that clients see, for redirects and `X-Forwarded-Port`.
+    outside_port: int = 80
+    #: Another port of the nodes, where the same sites are served with TLS and the certificates; clients see port 443.
+    tls_port: int = 0
+    #: Set for listeners with a wildcard, as in `RouteRule`.
+    namespaces: tuple[str, ...] = ()
+
+
+class RoutesDocument(Struct, frozen=True, omit_defaults=True):
+    listeners: tuple[ProxyListener, ...] = ()
+    #: None in documents from before skiff recorded the owners of hosts.
+    claims: tuple[HostClaim, ...] | None = None
+    #: It is a Gateway that shares its addresses with nobody, so its claims do not compete with those of others.
+    has_own_address: bool = False
+
+
+def size(part: RoutesDocument | RouteRule | SiteCertificate) -> int:
+    """Returns the size of the JSON encoding in bytes."""
+    return len(msgspec.json.encode(part))
+
+
+def pack(document: RoutesDocument) -> dict[str, str]:
+    """Encodes a route document as Secret data."""
+    return {_KEY: base64.b64encode(msgspec.json.encode(document)).decode()}
+
+
+def unpack(data: Mapping[str, str]) -> RoutesDocument:
+    """Decodes a route document from Secret data. Raises ValueError if it is malformed."""
+    try:
+        return msgspec.json.decode(base64.b64decode(data.get(_KEY, ""), validate=True), type=RoutesDocument)
+    except msgspec.MsgspecError as error:
+        raise ValueError(str(error)) from error

@@ -1,0 +1,337 @@
+"""Typed views of claims, volumes and storage classes, and the rules for which volume can serve which claim.
+
+The binder and the scheduler must use the same rules, so both call these functions.
+"""
+
+import hashlib
+from collections.abc import Iterable
+
+from msgspec import Struct
+
+from apimachinery import Obj
+from apimachinery.quantity import Quantity
+from kinds.podspec.node_matching import NodeSelector
+from kubeclient.views import Condition, LabelSelector, Meta
+
+CLAIMS = "/api/v1/persistentvolumeclaims"
+VOLUMES = "/api/v1/persistentvolumes"
+CLASSES = "/apis/storage.k8s.io/v1/storageclasses"
+ATTACHMENTS = "/apis/storage.k8s.io/v1/volumeattachments"
+CSI_NODES = "/apis/storage.k8s.io/v1/csinodes"
+CSI_DRIVERS = "/apis/storage.k8s.io/v1/csidrivers"
+CAPACITIES = "/apis/storage.k8s.io/v1/csistoragecapacities"
+ATTRIBUTES_CLASSES = "/apis/storage.k8s.io/v1/volumeattributesclasses"
+
+BETA_CLASS = "volume.beta.kubernetes.io/storage-class"
+BIND_COMPLETED = "pv.kubernetes.io/bind-completed"
+BOUND_BY_CONTROLLER = "pv.kubernetes.io/bound-by-controller"
+PROVISIONED_BY = "pv.kubernetes.io/provisioned-by"
+PROVISIONER = "volume.kubernetes.io/storage-provisioner"
+BETA_PROVISIONER = "volume.beta.kubernetes.io/storage-provisioner"
+SELECTED_NODE = "volume.kubernetes.io/selected-node"
+DEFAULT_CLASS = "storageclass.kubernetes.io/is-default-class"
+BETA_DEFAULT_CLASS = "storageclass.beta.kubernetes.io/is-default-class"
+
+Amounts = dict[str, str | int | float]
+
+
+def storage(amounts: Amounts) -> int:
+    return Quantity.parse(str(amounts.get("storage", "0"))).value()
+
+
+class ClaimResources(Struct, frozen=True):
+    requests: Amounts = {}
+
+
+class ClaimSpec(Struct, frozen=True):
+    accessModes: list[str] = []
+    resources: ClaimResources = ClaimResources()
+    selector: LabelSelector | None = None
+    storageClassName: str | None = None
+    volumeName: str = ""
+    volumeMode: str = "Filesystem"
+    volumeAttributesClassName: str | None = None
+    dataSource: Obj | None = None
+    dataSourceRef: Obj | None = None
+
+
+class ModifyVolumeStatus(Struct, frozen=True):
+    targetVolumeAttributesClassName: str = ""
+
+
+class ClaimStatus(Struct, frozen=True):
+    phase: str = ""
+    accessModes: list[str] = []
+    capacity: Amounts = {}
+    currentVolumeAttributesClassName: str | None = None
+    modifyVolumeStatus: ModifyVolumeStatus | None = None
+    conditions: list[Condition] = []
+
+
+class PersistentVolumeClaim(Struct, frozen=True):
+    metadata: Meta
+    spec: ClaimSpec = ClaimSpec()
+    status: ClaimStatus = ClaimStatus()
+
+    @property
+    def path(self) -> str:
+        return self.metadata.path(CLAIMS)
+
+    @property
+    def class_name(self) -> str:
+        """The PVC's StorageClass name. The legacy annotation takes precedence over the field."""
+        return self.metadata.annotations.get(BETA_CLASS, self.spec.storageClassName or "")
+
+    @property
+    def has_class(self) -> bool:
+        return BETA_CLASS in self.metadata.annotations or self.spec.storageClassName is not None
+
+    @property
+    def attributes_classes(self) -> frozenset[str]:
+        """The VolumeAttributesClasses that the PVC requests, has, or is changing to."""
+        names = {self.spec.volumeAttributesClassName, self.status.currentVolumeAttributesClassName}
+        if self.status.modifyVolumeStatus is not None:
+            names.add(self.status.modifyVolumeStatus.targetVolumeAttributesClassName)
+        return frozenset(name for name in names if name)
+
+    @property
+    def is_bound(self) -> bool:
+        return BIND_COMPLETED in self.metadata.annotations
+
+
+class ClaimRef(Struct, frozen=True):
+    namespace: str = ""
+    name: str = ""
+    uid: str = ""
+
+    @property
+    def key(self) -> str:
+        return f"{self.namespace}/{self.name}"
+
+    def names(self, claim: PersistentVolumeClaim) -> bool:
+        """Whether the volume is reserved for this claim. Without a uid, any claim of that name may have it."""
+        return self.key == claim.metadata.key and self.uid in ("", claim.metadata.uid)
+
+
+class VolumeAffinity(Struct, frozen=True):
+    required: NodeSelector | None = None
+
+
+class CsiVolume(Struct, frozen=True):
+    """A volume of a CSI driver."""
+
+    driver: str
+    volumeHandle: str
+
+    @property
+    def unique_name(self) -> str:
+        """The volume's name in the status of Nodes."""
+        return f"kubernetes.io/csi/{self.driver}^{self.volumeHandle}"
+
+    @classmethod
+    def named(cls, unique_name: str) -> "CsiVolume":
+        driver, _, handle = unique_name.removeprefix("kubernetes.io/csi/").partition("^")
+        return cls(driver, handle)
+
+    def attachment(self, node: str) -> str:
+        """The name of its VolumeAttachment to this node, as everybody computes it."""
+        return f"csi-{hashlib.sha256(f'{self.volumeHandle}{self.driver}{node}'.encode()).hexdigest()}"
+
+
+class HostPath(Struct, frozen=True):
+    path: str = ""
+
+
+class VolumeSpec(Struct, frozen=True):
+    capacity: Amounts = {}
+    accessModes: list[str] = []
+    claimRef: ClaimRef | None = None
+    storageClassName: str = ""
+    volumeMode: str = "Filesystem"
+    volumeAttributesClassName: str | None = None
+    persistentVolumeReclaimPolicy: str = "Retain"
+    nodeAffinity: VolumeAffinity | None = None
+    csi: CsiVolume | None = None
+    hostPath: HostPath | None = None
+
+
+class VolumeStatus(Struct, frozen=True):
+    phase: str = ""
+
+
+class PersistentVolume(Struct, frozen=True):
+    metadata: Meta
+    spec: VolumeSpec = VolumeSpec()
+    status: VolumeStatus = VolumeStatus()
+
+    @property
+    def path(self) -> str:
+        return self.metadata.path(VOLUMES)
+
+    @property
+    def class_name(self) -> str:
+        return self.metadata.annotations.get(BETA_CLASS, self.spec.storageClassName)
+
+
+class TopologyExpression(Struct, frozen=True):
+    key: str
+    values: list[str] = []
+
+
+class TopologyTerm(Struct, frozen=True):
+    matchLabelExpressions: list[TopologyExpression] = []
+
+
+class StorageClass(Struct, frozen=True):
+    metadata: Meta
+    provisioner: str = ""
+    parameters: dict[str, str] = {}
+    reclaimPolicy: str = "Delete"
+    mountOptions: list[str] = []
+    volumeBindingMode: str = "Immediate"
+    allowedTopologies: list[TopologyTerm] = []
+
+    @property
+    def waits_for_consumer(self) -> bool:
+        return self.volumeBindingMode == "WaitForFirstConsumer"
+
+    @property
+    def is_default(self) -> bool:
+        notes = self.metadata.annotations
+        return "true" in (notes.get(DEFAULT_CLASS), notes.get(BETA_DEFAULT_CLASS))
+
+
+class CsiDriverSpec(Struct, frozen=True):
+    attachRequired: bool | None = None
+    #: Whether the driver's provisioner tells, in CSIStorageCapacities, how much it can provide.
+    storageCapacity: bool | None = None
+    #: No pod with its volumes may go to nodes that lack the driver.
+    preventPodSchedulingIfMissing: bool | None = None
+    #: Seconds after which a kubelet asks the driver again how many volumes its node can have.
+    nodeAllocatableUpdatePeriodSeconds: int | None = None
+
+
+class CsiDriver(Struct, frozen=True):
+    metadata: Meta
+    spec: CsiDriverSpec = CsiDriverSpec()
+
+
+class StorageCapacity(Struct, frozen=True):
+    """A CSIStorageCapacity: what a driver can provide to some nodes, for one class."""
+
+    metadata: Meta
+    storageClassName: str = ""
+    nodeTopology: LabelSelector | None = None
+    capacity: str | int | float | None = None
+    maximumVolumeSize: str | int | float | None = None
+
+    @property
+    def free(self) -> int:
+        """The available capacity in bytes."""
+        return storage({"storage": self.capacity or 0})
+
+    @property
+    def largest_volume(self) -> int:
+        """The maximum volume size in bytes, or -1 if unknown."""
+        limit = self.maximumVolumeSize if self.maximumVolumeSize is not None else self.capacity
+        return storage({"storage": limit}) if limit is not None else -1
+
+
+class AttachmentSource(Struct, frozen=True):
+    persistentVolumeName: str = ""
+
+
+class AttachmentSpec(Struct, frozen=True):
+    nodeName: str = ""
+    source: AttachmentSource = AttachmentSource()
+
+
+class AttachmentError(Struct, frozen=True):
+    message: str = ""
+
+
+class AttachmentStatus(Struct, frozen=True):
+    attached: bool = False
+    attachError: AttachmentError | None = None
+
+
+class VolumeAttachment(Struct, frozen=True):
+    """A VolumeAttachment."""
+
+    metadata: Meta
+    spec: AttachmentSpec = AttachmentSpec()
+    status: AttachmentStatus = AttachmentStatus()
+
+
+class Allocatable(Struct, frozen=True):
+    count: int | None = None
+
+
+class CsiNodeDriver(Struct, frozen=True):
+    name: str
+    allocatable: Allocatable | None = None
+
+
+class CsiNodeSpec(Struct, frozen=True):
+    #: The API writes an empty list as null here.
+    drivers: list[CsiNodeDriver] | None = None
+
+
+class CsiNode(Struct, frozen=True):
+    metadata: Meta
+    spec: CsiNodeSpec = CsiNodeSpec()
+
+    @property
+    def limits(self) -> dict[str, int]:
+        """By driver: how many of its volumes the node can have attached."""
+        found = {one.name: one.allocatable.count for one in self.spec.drivers or () if one.allocatable}
+        return {name: count for name, count in found.items() if count is not None}
+
+
+class AttributesClass(Struct, frozen=True):
+    """A VolumeAttributesClass."""
+
+    metadata: Meta
+
+
+def mismatch(volume: PersistentVolume, claim: PersistentVolumeClaim, *, is_reserved: bool = False) -> str:
+    """Why the volume cannot serve the claim, in upstream's words; empty when it can.
+
+    `is_reserved`: a person has reserved it for this claim, so their classes may differ.
+    """
+    if volume.metadata.deletionTimestamp is not None:
+        return f'the volume is marked for deletion "{volume.metadata.name}"'
+    if storage(volume.spec.capacity) < storage(claim.spec.resources.requests):
+        return "requested PV is too small"
+    if volume.class_name != claim.class_name and not is_reserved:
+        return "storageClassName does not match"
+    if (volume.spec.volumeAttributesClassName or "") != (claim.spec.volumeAttributesClassName or ""):
+        return "volumeAttributesClassName does not match"
+    if volume.spec.volumeMode != claim.spec.volumeMode:
+        return "incompatible volumeMode"
+    if not set(claim.spec.accessModes) <= set(volume.spec.accessModes):
+        return "incompatible accessMode"
+    return ""
+
+
+def can_serve(volume: PersistentVolume, claim: PersistentVolumeClaim) -> bool:
+    """Whether the volume fits the claim, and is free or reserved for it."""
+    if (reference := volume.spec.claimRef) is not None:
+        return reference.names(claim) and not mismatch(volume, claim, is_reserved=True)
+    is_selected = claim.spec.selector is None or claim.spec.selector.matches(volume.metadata.labels)
+    return is_selected and volume.status.phase == "Available" and not mismatch(volume, claim)
+
+
+def preference(volume: PersistentVolume, fewest_modes: bool = False) -> tuple[int, int, str]:
+    """The order in which volumes are chosen. The name comes last, so that the choice is always the same.
+
+    `fewest_modes`: access modes count before the size. Upstream's binder chooses so, its scheduler does not.
+    """
+    size, modes = storage(volume.spec.capacity), len(volume.spec.accessModes)
+    return (modes, size, volume.metadata.name) if fewest_modes else (size, modes, volume.metadata.name)
+
+
+def default_class(classes: Iterable[StorageClass]) -> StorageClass | None:
+    """If several classes are marked as default, the newest counts, then the first by name (KEP-3333)."""
+    defaults = sorted((c for c in classes if c.is_default), key=lambda c: c.metadata.name)
+    return max(defaults, key=lambda c: c.metadata.creationTimestamp or "", default=None)

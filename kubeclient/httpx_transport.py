@@ -1,0 +1,65 @@
+"""Sends a REST client's requests over httpx: through a proxy, to a server in this process, or to a test's."""
+
+import ssl
+from collections.abc import AsyncIterator, Mapping
+
+import httpx
+
+from kubeclient.connection_pool import CONNECT_SECONDS, IDLE_CONNECTIONS, IDLE_SECONDS, StreamedResponse
+from kubeclient.kubeconfig import KubeConfig, KubeConfigError
+
+#: As for direct connections. By default, httpx opens at most 100, and the garbage collector watches every kind.
+_LIMITS = httpx.Limits(max_connections=None, max_keepalive_connections=IDLE_CONNECTIONS, keepalive_expiry=IDLE_SECONDS)
+
+
+def through_proxy(config: KubeConfig, tls: ssl.SSLContext | None) -> "HttpxRoundTripper":
+    """Returns a transport that uses the kubeconfig's HTTP proxy. Raises KubeConfigError if the proxy cannot be used."""
+    if config.tls_server_name:  # behind a proxy, httpx expects the URL's name in the certificate
+        raise KubeConfigError(f"{config.server}: tls-server-name does not work together with a proxy")
+    try:
+        transport = httpx.AsyncHTTPTransport(verify=tls or False, proxy=config.proxy, limits=_LIMITS)
+    except (ValueError, ImportError, httpx.InvalidURL) as error:
+        raise KubeConfigError(f"the proxy to {config.server} must be like http://HOST:PORT: {error}") from None
+    return HttpxRoundTripper(config.server, transport)
+
+
+class HttpxRoundTripper:
+    def __init__(self, server: str, transport: httpx.AsyncBaseTransport) -> None:
+        # Kubernetes 1.37 compresses a watch in many parts, and httpx decodes only the first of them.
+        plain = {"Accept-Encoding": "identity"}
+        self._client = httpx.AsyncClient(base_url=server, headers=plain, transport=transport, trust_env=False)
+
+    async def send(
+        self, method: str, target: str, headers: Mapping[str, str], content: bytes | None, patience: float | None
+    ) -> StreamedResponse:
+        timeout = httpx.Timeout(patience, connect=CONNECT_SECONDS)
+        request = self._client.build_request(method, target, headers=headers, content=content, timeout=timeout)
+        return _Reply(await self._client.send(request, stream=True))
+
+    async def close(self) -> None:
+        await self._client.aclose()
+
+
+class _Reply:
+    def __init__(self, response: httpx.Response) -> None:
+        self.status = response.status_code
+        self._response = response
+        self._chunks: AsyncIterator[bytes] = response.aiter_bytes()
+
+    def header(self, name: str) -> list[str]:
+        return self._response.headers.get_list(name)
+
+    async def chunk(self) -> bytes:
+        async for chunk in self._chunks:
+            if chunk:
+                return chunk
+        return b""
+
+    async def body(self) -> bytes:
+        return await self._response.aread()
+
+    async def rest(self, seconds: float) -> None:
+        """Does nothing, as there is no connection whose wake-ups cost anything."""
+
+    async def close(self) -> None:
+        await self._response.aclose()

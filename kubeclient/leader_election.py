@@ -1,0 +1,164 @@
+"""Leader election on a Lease (client-go tools/leaderelection): one of several processes works while others wait.
+
+Two may still work at once for a short time: a paused process may not know that its lease has expired. Writes that must
+not happen twice therefore need a resourceVersion. A process measures, on its own clock, how long the record has not
+changed, so clocks need not agree; they only have to run at about the same speed.
+"""
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import Any
+
+from apimachinery import timestamps
+from apimachinery.errors import StatusError, tolerate
+from component_base.clock import Clock
+from component_base.rng import Rng, system_rng
+from component_base.tasks import first_of
+from kubeclient.failures import failures
+from kubeclient.rest import RestClient
+
+log = logging.getLogger(__name__)
+RELEASE_SECONDS = 2.0
+
+
+class LeadershipLostError(Exception):
+    """The lease could not be renewed in time; the leader must end its process."""
+
+
+@dataclass(frozen=True, slots=True)
+class LeaderElectionTiming:
+    """Seconds; upstream's --leader-elect-lease-duration, -renew-deadline and -retry-period."""
+
+    lease: float = 15.0
+    renew: float = 10.0
+    retry: float = 2.0
+
+    def times(self, factor: int) -> "LeaderElectionTiming":
+        return LeaderElectionTiming(factor * self.lease, factor * self.renew, factor * self.retry)
+
+
+class LeaderElector:
+    def __init__(
+        self,
+        client: RestClient,
+        namespace: str,
+        name: str,
+        identity: str,
+        clock: Clock,
+        timing: LeaderElectionTiming | None = None,
+        rng: Rng | None = None,
+        is_alone: Callable[[], bool] = lambda: False,
+    ) -> None:
+        """While `is_alone` says that no other host could take the Lease, it holds four times as long and is renewed a
+        quarter as often: each renewal costs the store a sync of its disk. Nor does the leader end if it cannot renew it
+        in time.
+        """
+        self._client = client
+        self._collection = f"/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases"
+        self._path = f"{self._collection}/{name}"
+        self._name = name
+        self._namespace = namespace
+        self._identity = identity
+        self._clock = clock
+        self._timing = timing or LeaderElectionTiming()
+        self._is_alone = is_alone
+        #: That of the Lease as it was last written.
+        self._present = self._timing
+        self._rng = rng or system_rng()
+        self._seen: dict[str, Any] = {}
+        self._seen_at = float("-inf")
+
+    async def run(self, lead: Callable[[], Awaitable[None]]) -> None:
+        """Waits until this process leads, then runs `lead` while the lease is renewed. Raises LeadershipLostError."""
+        while not await self._try():
+            await self._clock.sleep(self._timing.retry * (1 + 0.2 * self._rng.random()))
+        log.info("%s leads: it holds lease %s/%s", self._identity, self._namespace, self._name)
+        await first_of(lead(), self._renew())
+
+    async def release(self) -> None:
+        """Gives up the lease, so that the next leader need not wait until it expires. Errors are ignored, and an
+        apiserver that does not answer is not waited for: often the whole cluster is being stopped.
+        """
+        spec = self._seen.get("spec") or {}
+        if spec.get("holderIdentity") != self._identity:
+            return
+        now = timestamps.format_micro(self._clock.now())
+        spec = {**spec, "holderIdentity": "", "leaseDurationSeconds": 1, "renewTime": now, "acquireTime": now}
+        try:
+            async with asyncio.timeout(RELEASE_SECONDS):
+                await self._client.replace(self._path, {**self._seen, "spec": spec})
+        except failures() as error:  # also TimeoutError
+            log.debug("the lease %s was not given back: %s", self._name, error)
+
+    async def _renew(self) -> None:
+        """Counts the time from the first attempt, so that after a pause at least one attempt is made."""
+        clock = self._clock
+        while True:
+            timing = self._present
+            # All parts of a host, whose clocks agree, renew at the same moments, so that their Leases share a sync.
+            await clock.sleep(timing.retry - clock.monotonic() % timing.retry)
+            until = clock.monotonic() + timing.renew
+            # An attempt that takes longer has failed, since another process may take the lease meanwhile.
+            while not await first_of(self._try(), clock.sleep(until - clock.monotonic())):
+                # Whether another process has the lease; unknown after a conflict, as somebody may have annotated it.
+                late = clock.monotonic() + self._timing.retry >= until
+                if (bool(self._seen) and not self._holds()) or (late and not self._is_alone()):
+                    raise LeadershipLostError(f"lease {self._namespace}/{self._name} could not be renewed")
+                until = clock.monotonic() + timing.renew if late else until
+                await clock.sleep(self._timing.retry)
+
+    def _holds(self) -> bool:
+        return (self._seen.get("spec") or {}).get("holderIdentity") == self._identity
+
+    async def _try(self) -> bool:
+        """Tries once to take or renew the lease; False if another process has it or the apiserver does not answer."""
+        try:
+            with tolerate(404):
+                if not self._holds():
+                    self._observe(await self._client.get(self._path))
+                return await self._update()
+            await self._create()
+            return True
+        except failures() as error:
+            if isinstance(error, StatusError) and error.code == 409:
+                self._seen = {}
+            log.debug("lease %s: %s", self._name, str(error) or type(error).__name__)
+        return False
+
+    def _observe(self, lease: dict[str, Any]) -> None:
+        if lease.get("spec") != self._seen.get("spec"):
+            self._seen_at = self._clock.monotonic()
+        self._seen = lease
+
+    async def _update(self) -> bool:
+        spec = self._seen.get("spec") or {}
+        holder = spec.get("holderIdentity") or ""
+        duration = float(spec.get("leaseDurationSeconds") or self._timing.lease)
+        if holder not in ("", self._identity) and self._clock.monotonic() < self._seen_at + duration:
+            return False
+        timing = self._timing.times(4) if self._is_alone() else self._timing
+        self._observe(await self._client.replace(self._path, {**self._seen, "spec": self._renewed(spec, timing)}))
+        self._present = timing
+        return True
+
+    def _renewed(self, spec: dict[str, Any], timing: LeaderElectionTiming) -> dict[str, Any]:
+        now = timestamps.format_micro(self._clock.now())
+        taken = spec.get("holderIdentity") != self._identity
+        return {
+            "holderIdentity": self._identity,
+            "leaseDurationSeconds": int(timing.lease),
+            "acquireTime": now if taken else spec.get("acquireTime", now),
+            "renewTime": now,
+            "leaseTransitions": int(spec.get("leaseTransitions") or 0) + (1 if taken else 0),
+        }
+
+    async def _create(self) -> None:
+        lease = {
+            "apiVersion": "coordination.k8s.io/v1",
+            "kind": "Lease",
+            "metadata": {"name": self._name, "namespace": self._namespace},
+            "spec": self._renewed({"holderIdentity": self._identity}, self._timing),
+        }
+        self._observe(await self._client.create(self._collection, lease))

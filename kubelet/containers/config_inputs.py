@@ -1,0 +1,65 @@
+"""The inputs for a container's configuration besides its pod: the node, and the referenced objects."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from kubelet.pod import Amount, Mount
+
+
+class ConfigError(Exception):
+    """The container cannot be configured now (CreateContainerConfigError); its status shows the text."""
+
+
+@dataclass(frozen=True, slots=True)
+class NodeProperties:
+    """The node properties that container configuration depends on."""
+
+    name: str
+    ips: tuple[str, ...] = ()
+    labels: Mapping[str, str] = field(default_factory=dict)
+    cpu_millis: int = 1000
+    memory_bytes: int = 1 << 30
+    storage_bytes: int = 1 << 30
+    #: What pods can use, as the Node says; empty until the node is known.
+    allocatable: Mapping[str, Amount] = field(default_factory=dict)
+    #: The sizes of huge pages that the kernel supports, e.g. 2Mi.
+    page_sizes: tuple[str, ...] = ()
+    cgroup_version: int = 1
+    #: What containers may use of the node's swap; None if the kernel cannot limit that.
+    swap_bytes: int | None = None
+    #: The directory with the node's own seccomp profiles.
+    seccomp_root: str = "/var/lib/kubelet/seccomp"
+    #: Whether containers without a seccomp profile get RuntimeDefault instead of Unconfined.
+    seccomp_default: bool = False
+
+
+#: (configmaps | secrets, namespace, name)
+ObjectKey = tuple[str, str, str]
+
+
+@dataclass(frozen=True, slots=True)
+class ConfigObjects:
+    """The data of the ConfigMaps and Secrets that a pod refers to; None for an absent object."""
+
+    config_maps: Mapping[str, Mapping[str, bytes] | None] = field(default_factory=dict)
+    secrets: Mapping[str, Mapping[str, bytes] | None] = field(default_factory=dict)
+    #: Files with variables, by volume and path; None for an absent file.
+    files: Mapping[tuple[str, str], bytes | None] = field(default_factory=dict)
+
+
+def is_recursive_read_only(mount: Mount, supported: bool) -> bool:
+    """Resolves a mount's recursiveReadOnly mode. Raises ConfigError if it is required but not possible."""
+    wanted = mount.recursiveReadOnly or "Disabled"
+    if wanted == "Disabled":
+        return False
+    text = (
+        f'failed to resolve recursive read-only mode: volume "{mount.name}" requested recursive read-only mode, '
+        "but it is"
+    )
+    if not mount.readOnly:
+        raise ConfigError(f"{text} not read-only")
+    if mount.mountPropagation not in (None, "None"):
+        raise ConfigError(f'{text} not compatible with propagation "{mount.mountPropagation}"')
+    if wanted == "Enabled" and not supported:
+        raise ConfigError(f"{text} not supported by the runtime")
+    return supported

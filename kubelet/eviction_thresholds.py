@@ -1,0 +1,114 @@
+"""Eviction signals and thresholds, and parsing of the --eviction-* flags. Pure."""
+
+from collections.abc import Mapping
+from ctypes import c_float
+from dataclasses import dataclass, field
+
+from apimachinery.quantity import BINARY_SI, DECIMAL_SI, Quantity
+from component_base.durations import parse_duration
+
+MEMORY, DISK, PIDS = "MemoryPressure", "DiskPressure", "PIDPressure"
+
+
+@dataclass(frozen=True, slots=True)
+class EvictionSignal:
+    #: The resource's name in messages.
+    resource: str
+    #: The Node's condition while the resource is short.
+    condition: str
+    notation: str = BINARY_SI
+
+
+#: What the node's pods may still use together: less than the node has, if some memory is reserved for other processes.
+ALLOCATABLE = "allocatableMemory.available"
+
+SIGNALS = {
+    "memory.available": EvictionSignal("memory", MEMORY),
+    ALLOCATABLE: EvictionSignal("memory", MEMORY),
+    "nodefs.available": EvictionSignal("ephemeral-storage", DISK),
+    "nodefs.inodesFree": EvictionSignal("inodes", DISK, DECIMAL_SI),
+    "imagefs.available": EvictionSignal("ephemeral-storage", DISK),
+    "imagefs.inodesFree": EvictionSignal("inodes", DISK, DECIMAL_SI),
+    "pid.available": EvictionSignal("pids", PIDS, DECIMAL_SI),
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Observation:
+    available: int
+    capacity: int
+
+
+@dataclass(frozen=True, slots=True)
+class Threshold:
+    signal: str
+    #: A quantity, or a percentage of the capacity.
+    amount: str
+    #: Seconds for which it may be short before pods are ended.
+    grace: float = 0.0
+    #: How much more than `amount` must be free before the resource counts as sufficient again.
+    reclaim: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class EvictionSettings:
+    """The settings for node-pressure eviction."""
+
+    #: Amounts by signal; pods cannot use this part of the node.
+    hard: Mapping[str, str] = field(default_factory=dict)
+    #: All thresholds, including those in `hard`.
+    thresholds: tuple[Threshold, ...] = ()
+    #: The most seconds a pod gets to end, for soft thresholds.
+    max_grace: int = 0
+    #: Seconds for which the condition stays true after the shortage has ended, so that it does not change too often.
+    lasting: float = 300.0
+
+
+def amount_of(text: str, capacity: int) -> int:
+    """Resolves a quantity or a percentage of `capacity`. Percentages use float32, to match upstream to the byte."""
+    if not text.endswith("%"):
+        return Quantity.parse(text).value()
+    return int(capacity * c_float(c_float(float(text[:-1])).value / 100).value)
+
+
+def parse_hard(text: str) -> dict[str, str]:
+    """Parses `memory.available<100Mi,…`. Raises ValueError."""
+    return _parse(text, "eviction-hard")
+
+
+def thresholds(
+    hard: Mapping[str, str], soft: str = "", graces: Mapping[str, str] | None = None, reclaims: str = ""
+) -> tuple[Threshold, ...]:
+    """Returns the thresholds from all --eviction-* flags. Raises ValueError that names the flag."""
+    minimum = _parse(reclaims, "eviction-minimum-reclaim", "=")
+    waits = dict(graces or {})
+    found = [Threshold(signal, amount, 0.0, minimum.get(signal, "")) for signal, amount in hard.items()]
+    for signal, amount in _parse(soft, "eviction-soft").items():
+        if signal not in waits:
+            raise ValueError(f"--eviction-soft: {signal} needs a time in --eviction-soft-grace-period, too")
+        try:
+            grace = parse_duration(waits[signal])
+        except ValueError as error:
+            raise ValueError(f"--eviction-soft-grace-period: {signal}: {error}") from None
+        found.append(Threshold(signal, amount, grace, minimum.get(signal, "")))
+    if "memory.available" in hard:
+        found.append(Threshold(ALLOCATABLE, hard["memory.available"], 0.0, minimum.get("memory.available", "")))
+    return tuple(one for one in found if one.amount not in ("0%", "100%"))  # upstream's way to turn a threshold off
+
+
+def _parse(text: str, flag: str, sign: str = "<") -> dict[str, str]:
+    out = {}
+    for part in filter(None, text.split(",")):
+        signal, found, amount = (word.strip() for word in part.partition(sign))
+        if not found:
+            raise ValueError(f"--{flag}: {part!r} is not of the form signal{sign}amount")
+        if signal not in SIGNALS:
+            raise ValueError(f"--{flag}: {signal!r} is no signal; there are {', '.join(SIGNALS)}")
+        try:
+            number = float(amount[:-1]) if amount.endswith("%") else Quantity.parse(amount).value()
+        except ValueError:
+            number = -1
+        if number < 0 or (amount.endswith("%") and number > 100):
+            raise ValueError(f"--{flag}: {signal}: {amount!r} is neither a quantity nor per cent")
+        out[signal] = amount
+    return out

@@ -1,0 +1,138 @@
+"""Records with which credentials images were pulled, and decides whether a pod may use one without a pull."""
+
+import asyncio
+import logging
+from collections import Counter
+from collections.abc import Awaitable, Callable, Collection, Sequence
+
+from apimachinery import timestamps
+from component_base.clock import Clock
+from kubelet.images.credentials import Credential
+from kubelet.images.pull_records import (
+    MAX_SECRETS,
+    VERSION,
+    ImagePullCredentials,
+    PulledRecord,
+    PullIntent,
+    PullRecords,
+    PullSecretRef,
+    ServiceAccountRef,
+    VerificationPolicy,
+    matching_secret,
+    repository,
+    with_access,
+)
+from skiff_pb.cri import runtime_pb2 as cri
+
+log = logging.getLogger(__name__)
+
+
+class ImagePullManager:
+    """Tracks which credentials pulled each image, to decide which pods may reuse it (KEP-2535)."""
+
+    def __init__(self, records: PullRecords, verification: VerificationPolicy, clock: Clock) -> None:
+        self._records, self._verification, self._clock = records, verification, clock
+        #: Held while a record is read, changed and written.
+        self._lock = asyncio.Lock()
+        #: The number of running pulls for each image.
+        self._pulls: Counter[str] = Counter()
+
+    async def is_open(
+        self, image: str, image_ref: str, credentials: Callable[[], Awaitable[Sequence[Credential]]]
+    ) -> bool:
+        """Returns whether the pod may use the image `image_ref` without a pull. `credentials` is only
+        called if needed.
+        """
+        try:
+            record, pulled_by_us = await asyncio.to_thread(self._look_up, image, image_ref)
+        except (OSError, ValueError) as error:
+            log.warning("the record of image %s cannot be read, so it is pulled again: %s", image, error)
+            return False
+        if not self._verification.is_needed(image, pulled_by_us):
+            return True
+        access = record.credentialMapping.get(repository(image)) if record is not None else None
+        if access is None or access.nodePodsAccessible:
+            return access is not None
+        if not access.kubernetesSecrets and not access.kubernetesServiceAccounts:
+            return False
+        shown = [credential.source for credential in await credentials()]
+        if not set(access.kubernetesServiceAccounts).isdisjoint(shown):
+            return True
+        found = matching_secret(access, [source for source in shown if isinstance(source, PullSecretRef)])
+        if found is None:
+            return False
+        if found not in access.kubernetesSecrets and len(access.kubernetesSecrets) < MAX_SECRETS:
+            await self._remember(image, image_ref, ImagePullCredentials(kubernetesSecrets=(found,)))
+        return True
+
+    def _look_up(self, image: str, image_ref: str) -> tuple[PulledRecord | None, bool]:
+        record = self._records.pulled.get(image_ref)
+        return record, record is not None or self._records.intended.get(image) is not None
+
+    async def begin_pull(self, image: str) -> None:
+        """Records the intent to pull an image. Raises OSError, in which case the pull must not start."""
+        async with self._lock:
+            await asyncio.to_thread(self._records.intended.put, image, PullIntent(image=image, apiVersion=VERSION))
+            self._pulls[image] += 1
+
+    async def end_pull(self, image: str, image_ref: str, used: Credential | None) -> None:
+        """Records a successful pull and its credentials; `used` is None for an anonymous pull."""
+        match used.source if used is not None else None:
+            case PullSecretRef() as secret:
+                access = ImagePullCredentials(kubernetesSecrets=(secret,))
+            case ServiceAccountRef() as account:
+                access = ImagePullCredentials(kubernetesServiceAccounts=(account,))
+            case None:
+                access = ImagePullCredentials(nodePodsAccessible=True)
+        if await self._remember(image, image_ref, access):
+            await self.abandon_pull(image)
+
+    async def abandon_pull(self, image: str) -> None:
+        """Removes the pull intent after a failed pull, unless another pull of the image is running."""
+        async with self._lock:
+            self.interrupt_pull(image)
+            if image not in self._pulls:
+                await asyncio.to_thread(self._records.intended.forget, image)
+
+    def interrupt_pull(self, image: str) -> None:
+        """Records a cancelled pull. The pull intent stays, since the runtime may still finish it."""
+        self._pulls[image] -= 1
+        if self._pulls[image] <= 0:
+            del self._pulls[image]
+
+    async def _remember(self, image: str, image_ref: str, access: ImagePullCredentials) -> bool:
+        async with self._lock:
+            try:
+                await asyncio.to_thread(self._add, image, image_ref, access)
+            except (OSError, ValueError) as error:
+                log.error("cannot note who may use image %s: %s", image, error)
+                return False
+            return True
+
+    def _add(self, image: str, image_ref: str, access: ImagePullCredentials) -> None:
+        try:
+            record = self._records.pulled.get(image_ref)
+        except ValueError:
+            record = None
+        changed = with_access(record, image_ref, repository(image), access, timestamps.format(self._clock.now()))
+        self._records.pulled.put(image_ref, changed)
+
+    async def recover(self, images: Sequence[cri.Image]) -> None:
+        """Records images whose pull began before a restart as pulled by the kubelet, with unknown credentials."""
+        for image in [intent.image for intent in await asyncio.to_thread(self._records.intended.all)]:
+            for found in images:
+                if image in (*found.repo_tags, *found.repo_digests) and await self._remember(
+                    image, found.id, ImagePullCredentials()
+                ):
+                    await asyncio.to_thread(self._records.intended.forget, image)
+
+    async def prune(self, present: Collection[str], before: float) -> None:
+        """Deletes the pull records of removed images. `present` holds the image IDs that existed at time `before`."""
+        async with self._lock:
+            await asyncio.to_thread(self._prune, present, before)
+
+    def _prune(self, present: Collection[str], before: float) -> None:
+        for record in self._records.pulled.all():
+            # The records' times have whole seconds.
+            if record.imageRef not in present and timestamps.parse(record.lastUpdatedTime) < int(before):
+                self._records.pulled.forget(record.imageRef)

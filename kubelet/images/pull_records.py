@@ -1,0 +1,203 @@
+"""Records which images this kubelet has pulled, and with whose credentials, in one small file per image.
+
+The files are upstream's (ImagePulledRecord and ImagePullIntent of kubelet.config.k8s.io/v1beta1, KEP-2535), with the
+same directories and names, so either kubelet can continue after the other. They contain hashes instead of credentials.
+"""
+
+import contextlib
+import hashlib
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Generic, TypeVar
+
+import msgspec
+
+from component_base.pki import write_private
+
+VERSION = "kubelet.config.k8s.io/v1beta1"
+_PREFIX = "sha256-"
+
+
+class RecordStruct(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
+    """The base class for the contents of pull record files."""
+
+
+class PullSecretRef(RecordStruct, frozen=True):
+    uid: str = ""
+    namespace: str = ""
+    name: str = ""
+    credentialHash: str = ""
+
+
+class ServiceAccountRef(RecordStruct, frozen=True):
+    """A ServiceAccount, for whose token a credential provider gave the credentials."""
+
+    uid: str = ""
+    namespace: str = ""
+    name: str = ""
+
+
+class ImagePullCredentials(RecordStruct, frozen=True):
+    """The pods that may use an image under one of its names."""
+
+    kubernetesSecrets: tuple[PullSecretRef, ...] = ()
+    kubernetesServiceAccounts: tuple[ServiceAccountRef, ...] = ()
+    #: All pods: it was pulled without credentials, or with the node's own.
+    nodePodsAccessible: bool = False
+
+
+class PulledRecord(RecordStruct, frozen=True, tag_field="kind", tag="ImagePulledRecord"):
+    #: The runtime's id of the image.
+    imageRef: str
+    lastUpdatedTime: str
+    apiVersion: str
+    #: By the image's name in pods, without tag and digest.
+    credentialMapping: dict[str, ImagePullCredentials] = {}
+
+
+class PullIntent(RecordStruct, frozen=True, tag_field="kind", tag="ImagePullIntent"):
+    """Written before a pull and removed after it: an image that arrives during a restart is known to be ours."""
+
+    image: str
+    apiVersion: str
+
+
+Record = TypeVar("Record", bound=RecordStruct)
+
+
+class RecordStore(Generic[Record]):
+    """A directory with one record file per image.
+
+    All methods block, and raise OSError, or ValueError for unreadable files.
+    """
+
+    def __init__(self, folder: Path, kind: type[Record]) -> None:
+        self._folder, self._kind = folder, kind
+
+    def _file(self, image: str) -> Path:
+        return self._folder / f"{_PREFIX}{hashlib.sha256(image.encode()).hexdigest()}"
+
+    def get(self, image: str) -> Record | None:
+        try:
+            return msgspec.json.decode(self._file(image).read_bytes(), type=self._kind)
+        except FileNotFoundError:
+            return None
+
+    def all(self) -> list[Record]:
+        """Returns all readable records."""
+        found = []
+        for path in sorted(self._folder.glob(f"{_PREFIX}*[0-9a-f]")):
+            with contextlib.suppress(OSError, ValueError):
+                found.append(msgspec.json.decode(path.read_bytes(), type=self._kind))
+        return found
+
+    def put(self, image: str, record: Record) -> None:
+        self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        write_private(self._file(image), msgspec.json.encode(record))
+
+    def forget(self, image: str) -> None:
+        self._file(image).unlink(missing_ok=True)
+
+
+class PullRecords:
+    def __init__(self, root: Path) -> None:
+        #: By the runtime's id.
+        self.pulled = RecordStore(root / "image_manager" / "pulled", PulledRecord)
+        #: By the image's name in pods.
+        self.intended = RecordStore(root / "image_manager" / "pulling", PullIntent)
+
+
+NEVER = "NeverVerify"
+NEVER_PRELOADED = "NeverVerifyPreloadedImages"
+NEVER_ALLOWLISTED = "NeverVerifyAllowlistedImages"
+ALWAYS = "AlwaysVerify"
+POLICIES = (NEVER, NEVER_PRELOADED, NEVER_ALLOWLISTED, ALWAYS)
+#: Secrets that were matched without a pull are only recorded up to this number per image.
+MAX_SECRETS = 100
+_TAG_AND_DIGEST = re.compile(r"(:[\w][\w.-]{0,127})?(@[A-Za-z][\w+.-]*:[0-9a-fA-F]{32,})?$", re.ASCII)
+
+
+def repository(image: str) -> str:
+    """Returns the name without tag and digest; a registry's port stays."""
+    head, slash, last = image.rpartition("/")
+    return head + slash + _TAG_AND_DIGEST.sub("", last, count=1)
+
+
+@dataclass(frozen=True, slots=True)
+class VerificationPolicy:
+    """The policy for verifying a pod's credentials for images already on the node (KEP-2535).
+
+    Without it, a pod could use an image pulled with another tenant's Secret. `allowlist` holds images that need no
+    credentials; an entry ending in `/*` includes everything below.
+    """
+
+    policy: str = NEVER_PRELOADED
+    allowlist: tuple[str, ...] = ()
+
+    def __post_init__(self) -> None:
+        """Raises ValueError that names the flag."""
+        flag = "--preloaded-images-verification-allowlist"
+        if self.allowlist and self.policy != NEVER_ALLOWLISTED:
+            raise ValueError(f"{flag} needs --image-pull-credentials-verification-policy={NEVER_ALLOWLISTED}")
+        for pattern in self.allowlist:
+            name = pattern.removesuffix("/*")
+            if not name or "*" in name or re.search(r"\s", name):
+                raise ValueError(f"{flag}: {pattern!r} is neither an image nor a beginning that ends in /*")
+            if name == pattern and repository(name) != name:
+                raise ValueError(f"{flag}: {pattern!r} must have neither tag nor digest")
+
+    def is_needed(self, image: str, pulled_by_us: bool) -> bool:
+        if self.policy == NEVER_PRELOADED:
+            return pulled_by_us
+        if self.policy == NEVER_ALLOWLISTED:
+            name = repository(image)
+            return not any(
+                name.startswith(pattern[:-1]) if pattern.endswith("/*") else name == pattern
+                for pattern in self.allowlist
+            )
+        return self.policy == ALWAYS
+
+
+def matching_secret(access: ImagePullCredentials, shown: Iterable[PullSecretRef]) -> PullSecretRef | None:
+    """Returns the first pull Secret that matches a recorded one, by credential hash or by identity.
+
+    Identity suffices because whoever changed the Secret had access to the image before.
+    """
+    known = access.kubernetesSecrets
+    hashes = {secret.credentialHash for secret in known} - {""}
+    places = {_place(secret) for secret in known}
+    for secret in shown:
+        if secret.credentialHash in hashes or (_place(secret) in places and len(known) < MAX_SECRETS):
+            return secret
+    return None
+
+
+def with_access(
+    record: PulledRecord | None, image_ref: str, name: str, new: ImagePullCredentials, now: str
+) -> PulledRecord:
+    """Returns the pull record with the credentials `new` added under the image `name`.
+
+    The timestamp is always updated: the image may have been removed and pulled again, and an image list from in between
+    must not prune the record.
+    """
+    mapping = dict(record.credentialMapping) if record is not None else {}
+    if new != ImagePullCredentials():
+        mapping[name] = _merged(mapping.get(name, ImagePullCredentials()), new)
+    return PulledRecord(imageRef=image_ref, lastUpdatedTime=now, credentialMapping=mapping, apiVersion=VERSION)
+
+
+def _merged(before: ImagePullCredentials, new: ImagePullCredentials) -> ImagePullCredentials:
+    if before.nodePodsAccessible or new.nodePodsAccessible:
+        return ImagePullCredentials(nodePodsAccessible=True)
+    secrets = {_place(secret): secret for secret in (*before.kubernetesSecrets, *new.kubernetesSecrets)}
+    accounts = {*before.kubernetesServiceAccounts, *new.kubernetesServiceAccounts}
+    return ImagePullCredentials(
+        kubernetesSecrets=tuple(secrets[place] for place in sorted(secrets)),
+        kubernetesServiceAccounts=tuple(sorted(accounts, key=_place)),
+    )
+
+
+def _place(secret: PullSecretRef | ServiceAccountRef) -> tuple[str, str, str]:
+    return secret.namespace, secret.name, secret.uid

@@ -1,0 +1,104 @@
+"""The runtime's report on one pod, in the kubelet's own types: an input for the plan and the status."""
+
+from dataclasses import dataclass
+from enum import StrEnum
+
+
+class State(StrEnum):
+    CREATED = "created"
+    RUNNING = "running"
+    EXITED = "exited"
+    UNKNOWN = "unknown"
+
+
+@dataclass(frozen=True, slots=True)
+class RuntimeContainer:
+    """The runtime's status of one container instance. Times are epoch seconds, 0 if unset."""
+
+    id: str
+    name: str
+    state: State
+    sandbox_id: str = ""
+    attempt: int = 0
+    spec_hash: str = ""
+    #: When the kubelet knew what made it start this attempt. Only for pods that a container can restart.
+    decided_at: float = 0.0
+    created_at: float = 0.0
+    started_at: float = 0.0
+    finished_at: float = 0.0
+    exit_code: int = 0
+    reason: str = ""
+    message: str = ""
+    image: str = ""
+    image_id: str = ""
+    log_path: str = ""
+    #: The file on the host to which it can write its termination message; "" if there is none.
+    message_path: str = ""
+    #: The resources it was created with, as `resources_text` formats them.
+    resources: str = ""
+    #: The limits that the pod had as a whole then, in JSON.
+    shared_limits: str = ""
+    #: The images of its volumes, by volume, in JSON.
+    volume_images: str = ""
+    #: Ids of user and group, and of the supplemental groups of its first process; None if the runtime does not tell.
+    user: tuple[int, int, tuple[int, ...]] | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class RuntimeSandbox:
+    id: str
+    ready: bool
+    attempt: int = 0
+    created_at: float = 0.0
+    ips: tuple[str, ...] = ()
+    host_network: bool = False
+    #: The runtime handler that created it.
+    handler: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class RuntimePod:
+    """A pod's sandboxes and containers as the runtime reports them, newest first."""
+
+    uid: str = ""
+    sandboxes: tuple[RuntimeSandbox, ...] = ()
+    containers: tuple[RuntimeContainer, ...] = ()
+    #: When the runtime was queried.
+    asked_at: float = 0.0
+
+    def latest(self, name: str) -> RuntimeContainer | None:
+        return next((c for c in self.containers if c.name == name), None)
+
+    def exited(self, name: str) -> RuntimeContainer | None:
+        """Returns the newest exited instance of a container, or None."""
+        return next((c for c in self.containers if c.name == name and c.state is State.EXITED), None)
+
+    def attempts(self, name: str) -> list[RuntimeContainer]:
+        return [c for c in self.containers if c.name == name]
+
+    @property
+    def sandbox(self) -> RuntimeSandbox | None:
+        return self.sandboxes[0] if self.sandboxes else None
+
+    @property
+    def running(self) -> list[RuntimeContainer]:
+        return [c for c in self.containers if c.state in (State.RUNNING, State.UNKNOWN)]
+
+
+@dataclass(frozen=True, slots=True)
+class ProbeResults:
+    """The present results of the probes by container id; an id is missing until its probe has a result."""
+
+    started: frozenset[str] = frozenset()
+    ready: frozenset[str] = frozenset()
+    liveness_failed: frozenset[str] = frozenset()
+    startup_failed: frozenset[str] = frozenset()
+
+
+@dataclass(frozen=True, slots=True)
+class Waiting:
+    """Why a container is not running, as in status.containerStatuses[].state.waiting."""
+
+    reason: str
+    message: str = ""
+    until: float = 0.0

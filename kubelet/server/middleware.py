@@ -1,0 +1,109 @@
+"""Health checks, authentication and authorization in plain ASGI. FastAPI is imported on the first API request."""
+
+import asyncio
+from typing import Any
+
+from component_base import sli_metrics
+from kubelet.agent import Agent
+from kubelet.server.stats import StatsProvider
+from serving.delegated_auth import AuthorizationUnavailableError, DelegatedAuth, ResourceAttributes
+from serving.health import send_response
+
+#: By the first part of the path. For those of `_FINE`, the permission `proxy` is enough, too.
+_SUBRESOURCES = {"logs": "log"} | {name: name for name in ("stats", "metrics", "checkpoint", "statusz", "flagz")}
+_FINE = {name: name for name in ("healthz", "pods", "configz", "images")} | dict.fromkeys(
+    ("runningPods", "runningpods"), "pods"
+)
+VERBS = {"POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
+
+
+def subresources(path: str) -> list[str]:
+    """Returns the Node subresources that authorize a path, in the order of checking. Any one is sufficient."""
+    first = path.removeprefix("/").partition("/")[0]
+    if first in _SUBRESOURCES:
+        return [_SUBRESOURCES[first]]
+    return [_FINE[first], "proxy"] if first in _FINE else ["proxy"]
+
+
+CHECKS = ("ping", "log", "syncloop")
+HEALTH_PATHS = ("/healthz", *(f"/healthz/{name}" for name in CHECKS))
+
+
+class HealthApp:
+    """Serves /healthz, both on the local plain HTTP port and on the HTTPS API."""
+
+    def __init__(self, agent: Agent) -> None:
+        self._agent = agent
+
+    async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
+        pleg, path = self._agent.pleg, scope["path"]
+        if path not in HEALTH_PATHS:
+            await send_response(send, 404, "404 page not found\n")
+            return
+        for name in CHECKS if path == "/healthz" else [path.rpartition("/")[2]]:
+            sli_metrics.note("healthz", name, pleg.healthy or name != "syncloop")
+        if not pleg.healthy:
+            await send_response(send, 500, f"pleg was last seen active {pleg.silent_for:.0f}s ago")
+        else:
+            await send_response(send, 200, "ok")
+
+
+class LazyApiApp:
+    """The HTTPS API, whose routes are imported at the first request."""
+
+    def __init__(self, agent: Agent, stats: StatsProvider) -> None:
+        self._health = HealthApp(agent)
+        self._agent, self._stats, self._started = agent, stats, agent.clock.now()
+        self._app: Any = None
+        self._lock = asyncio.Lock()
+
+    def _make(self) -> Any:
+        from kubelet.server.app import api
+
+        return api(self._agent, self._stats, self._started)
+
+    async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
+        if scope["path"] in HEALTH_PATHS:
+            await self._health(scope, receive, send)
+            return
+        async with self._lock:
+            if self._app is None:
+                self._app = await asyncio.to_thread(self._make)
+        path = scope["path"]
+        if path.endswith("/") and not path.startswith("/logs/"):
+            # Upstream's kubelet ignores a slash at the end, except in a directory of logs.
+            scope = {**scope, "path": path.rstrip("/") or "/"}
+        await self._app(scope, receive, send)
+
+
+class AuthMiddleware:
+    """Authenticates and authorises every request of the application."""
+
+    def __init__(self, app: Any, auth: DelegatedAuth, node: str) -> None:
+        self._app, self._auth, self._node = app, auth, node
+
+    async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
+        if scope["type"] != "http":
+            return
+        denial = await self._refusal(scope)
+        if denial is not None:
+            await send_response(send, *denial)
+        else:
+            await self._app(scope, receive, send)
+
+    async def _refusal(self, scope: Any) -> tuple[int, str] | None:
+        user = await self._auth.authenticate_request(scope)
+        if user is None:
+            return 401, "Unauthorized"
+        verb = VERBS.get(scope["method"], "get")
+        wanted = subresources(scope["path"])
+        for subresource in wanted:
+            attributes = ResourceAttributes(verb, "nodes", subresource, self._node)
+            try:
+                if (await self._auth.authorize(user, attributes))[0]:
+                    return None
+            except AuthorizationUnavailableError:
+                what = f"user={user.name}, verb={verb}, resource=nodes, subresource={subresource}"
+                return 500, f"Authorization error ({what})"
+        names = "[" + " ".join(wanted) + "]"
+        return 403, f"Forbidden (user={user.name}, verb={verb}, resource=nodes, subresource(s)={names})"

@@ -1,0 +1,63 @@
+"""Announces new pods to kube_proxy, which responds when the NetworkPolicies for their addresses are in force."""
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from component_base.clock import Clock
+from kinds.networking.pod_address import from_pod
+from kubelet.pod import Pod
+
+#: kube_proxy may be starting, or may be waiting for the apiserver.
+TIMEOUT_SECONDS = 10.0
+RETRY_SECONDS = 0.2
+#: The number of pods that are cached; announcing a pod twice is harmless.
+CACHE_SIZE = 1000
+
+
+class PolicyTimeoutError(Exception):
+    """kube_proxy has not confirmed the pod's rules, so the pod's containers must not start."""
+
+
+class NetworkPolicyGate:
+    def __init__(self, path: Path | None, node_name: str, clock: Clock) -> None:
+        """Without a path nothing is announced: another program enforces policies and watches pods itself."""
+        self._path, self._node_name, self._clock = path, node_name, clock
+        #: Ids of sandboxes, the newest last.
+        self._done: dict[str, None] = {}
+
+    async def announce(self, pod: Pod, sandbox_id: str, addresses: Sequence[str]) -> bool:
+        """Waits until kube-proxy enforces a new pod's NetworkPolicies.
+
+        Returns whether the cluster has any; False at once for a sandbox that was already announced. Raises
+        `PolicyTimeoutError`.
+        """
+        if self._path is None or sandbox_id in self._done:
+            return False
+        pod_with_ips = {**msgspec.to_builtins(pod), "status": {"podIPs": [{"ip": one} for one in addresses]}}
+        request = msgspec.json.encode({**from_pod(pod_with_ips), "nodeName": self._node_name}) + b"\n"
+        end = self._clock.monotonic() + TIMEOUT_SECONDS
+        while "policies" not in (reply := await _request(self._path, request)):
+            if self._clock.monotonic() >= end:
+                why = f"kube_proxy does not confirm the pod's NetworkPolicies at {self._path}"
+                raise PolicyTimeoutError(f"{why}: {reply.get('error')}")
+            await self._clock.sleep(RETRY_SECONDS)
+        self._done[sandbox_id] = None
+        if len(self._done) > CACHE_SIZE:
+            del self._done[next(iter(self._done))]
+        return bool(reply["policies"])
+
+
+async def _request(path: Path, request: bytes) -> dict[str, Any]:
+    try:
+        async with asyncio.timeout(TIMEOUT_SECONDS):
+            reader, writer = await asyncio.open_unix_connection(path)
+            with closing(writer):
+                writer.write(request)
+                return msgspec.json.decode(await reader.readline(), type=dict[str, Any])
+    except (OSError, TimeoutError, msgspec.DecodeError) as error:
+        return {"error": str(error) or "no answer"}

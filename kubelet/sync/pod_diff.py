@@ -1,0 +1,33 @@
+"""Classifies pod updates: most watch events only echo the status that the kubelet wrote. Pure."""
+
+from dataclasses import dataclass
+
+from kubelet.pod import Pod
+from kubelet.sync.conditions import is_own
+
+
+@dataclass(frozen=True, slots=True)
+class PodDiff:
+    #: The spec, labels or annotations have changed, or the pod is being deleted.
+    wanted: bool
+    #: Another writer has changed the status.
+    told: bool
+    #: The pod is being deleted now, or with a shorter grace period than before: interrupt the present action.
+    hurried: bool
+
+
+def compare(before: Pod, after: Pod) -> PodDiff:
+    (old_spec, old_status, old_grace), (new_spec, new_status, new_grace) = _view(before), _view(after)
+    return PodDiff(
+        wanted=new_spec != old_spec,
+        told=new_status != old_status,
+        hurried=new_grace is not None and (old_grace is None or new_grace < old_grace),
+    )
+
+
+def _view(pod: Pod) -> tuple[object, object, int | None]:
+    """What is wanted; the part of the status that others write; and the grace period of a pod that is being deleted."""
+    meta = pod.metadata
+    grace = (meta.deletionGracePeriodSeconds or 0) if meta.deletionTimestamp is not None else None
+    wanted = pod.spec, meta.labels, meta.annotations, meta.generation, meta.deletionTimestamp, grace
+    return wanted, ([c for c in pod.status.get("conditions") or () if not is_own(c)], pod.has_ended), grace

@@ -1,0 +1,99 @@
+"""Changes all files of a directory at once.
+
+The files are in a directory with a timestamp; `..data` is a symlink to the current one, and each visible name is a
+symlink through `..data`. An update writes a new directory, replaces `..data` by a rename, and removes old files. A
+reader therefore sees either the old files or the new ones, never a mixture.
+"""
+
+import os
+import tempfile
+import time
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from component_base.safe_paths import remove_tree
+
+DATA = "..data"
+NEW_DATA = "..data_tmp"
+
+
+@dataclass(frozen=True, slots=True)
+class File:
+    data: bytes
+    mode: int = 0o644
+    uid: int | None = None
+
+
+def write_atomically(target: Path, payload: Mapping[str, File], *, fs_group: int | None = None) -> bool:
+    """Makes `target` contain exactly `payload`. Returns False if it did already. Raises ValueError for unsafe paths."""
+    for path in payload:
+        parts = path.split("/")
+        if not path or path.startswith("/") or len(path) > 4096:
+            raise ValueError(f"invalid path: {path!r} must be relative and not empty")
+        if ".." in parts:
+            raise ValueError(f"invalid path: {path!r} must not contain '..'")
+        if parts[0].startswith(".."):
+            raise ValueError(f"invalid path: {path!r} must not start with '..'")
+    payload = {os.path.normpath(path): file for path, file in payload.items()}
+    target.mkdir(parents=True, exist_ok=True)
+    current = _current(target)
+    if current is not None and _same(current, payload):
+        _link_visible(target, payload)
+        return False
+    # Programs that read all directories leave it out by upstream's name, as with the pattern `..2*`.
+    directory = Path(tempfile.mkdtemp(prefix=time.strftime("..%Y_%m_%d_%H_%M_%S.", time.gmtime()), dir=target))
+    directory.chmod(0o755)
+    for path, file in payload.items():
+        _write(directory, path, file, fs_group)
+    fresh = target / NEW_DATA
+    fresh.unlink(missing_ok=True)
+    fresh.symlink_to(directory.name)
+    os.replace(fresh, target / DATA)
+    _link_visible(target, payload)
+    wanted = {path.split("/")[0] for path in payload}
+    for entry in target.iterdir():
+        if entry.is_symlink() and not entry.name.startswith("..") and entry.name not in wanted:
+            entry.unlink()
+    if current is not None and current != directory:
+        remove_tree(current)
+    return True
+
+
+def _current(target: Path) -> Path | None:
+    try:
+        name = os.readlink(target / DATA)
+    except OSError:
+        return None
+    # The result is deleted after an update, so it must be one of our own timestamped directories.
+    directory = target / name
+    is_ours = name.startswith("..") and name != ".." and "/" not in name
+    return directory if is_ours and not directory.is_symlink() and directory.is_dir() else None
+
+
+def _same(folder: Path, payload: Mapping[str, File]) -> bool:
+    present = {str(p.relative_to(folder)) for p in folder.rglob("*") if not p.is_dir()}
+    return present == set(payload) and all((folder / path).read_bytes() == payload[path].data for path in present)
+
+
+def _write(folder: Path, path: str, file: File, fs_group: int | None) -> None:
+    full = folder / path
+    for parent in reversed(full.relative_to(folder).parents[:-1]):
+        directory = folder / parent
+        if not directory.exists():
+            directory.mkdir()
+            directory.chmod(0o755)
+            if fs_group is not None:
+                os.chown(directory, -1, fs_group)
+    full.write_bytes(file.data)
+    mode = file.mode | 0o440 if fs_group is not None else file.mode
+    if file.uid is not None or fs_group is not None:
+        os.chown(full, -1 if file.uid is None else file.uid, -1 if fs_group is None else fs_group)
+    full.chmod(mode)
+
+
+def _link_visible(target: Path, payload: Mapping[str, File]) -> None:
+    """What is there already and no link stays: a container has another volume mounted on it."""
+    for name in {path.split("/")[0] for path in payload}:
+        if not os.path.lexists(target / name):
+            (target / name).symlink_to(f"{DATA}/{name}")

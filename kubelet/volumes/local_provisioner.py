@@ -1,0 +1,154 @@
+"""Creates and deletes this node's `standard` volumes on request of the provisioner, and empties their trash.
+
+Requests are annotations of the Node (`kubeclient/contracts/local_path_volumes.py`) until the response replaces them, so
+a restarted kubelet continues with them. Only entries of the volumes directory that are named like volumes are touched.
+"""
+
+import asyncio
+import errno
+import logging
+from collections.abc import Callable
+from pathlib import Path
+
+from apimachinery import Obj
+from component_base.clock import Clock
+from component_base.durability import sync_directory
+from component_base.isolated_io import isolated, probe
+from component_base.safe_paths import remove_tree
+from kubeclient.contracts import local_path_volumes
+from kubeclient.contracts.local_path_volumes import DISCARD, GONE, MAKE, ORDERS, PREFIX
+from kubeclient.failures import failures
+from kubelet.api import Api, node_path
+from kubelet.volumes.mounts import Mounts, unmount_all
+from kubelet.volumes.standard import StandardVolumes, TrashEntry
+
+log = logging.getLogger(__name__)
+#: Seconds until the next try if a pod still uses a directory, or a response could not be sent.
+RETRY = 5.0
+#: Seconds between two checks of the trash.
+PURGE_PERIOD = 30.0
+
+
+class LocalProvisioner:
+    def __init__(
+        self,
+        volumes: StandardVolumes,
+        node: str,
+        api: Api,
+        clock: Clock,
+        mounter: Mounts,
+        in_use: Callable[[str], bool],
+    ) -> None:
+        """`in_use` returns whether a pod of this node uses the directory at this path."""
+        self.place = volumes.directory
+        self._volumes = volumes
+        self._node, self._api, self._clock = node, api, clock
+        self._mounter, self._in_use = mounter, in_use
+        self._orders: dict[str, str] = {}
+        self._busy: set[str] = set()
+        self._wake = asyncio.Event()
+        self._removing = asyncio.Lock()
+
+    def told(self, node: Obj | None) -> None:
+        """Reads provisioning requests from the annotations of an updated Node."""
+        annotations = node["metadata"].get("annotations") or {} if node is not None else {}
+        self._orders = {name: text for name, text in local_path_volumes.notes(annotations).items() if text in ORDERS}
+        if self._orders:
+            self._wake.set()
+
+    async def run(self) -> None:
+        """Handles volume creation and deletion requests until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            while True:
+                await self._wake.wait()
+                self._wake.clear()
+                for name, order in self._orders.items():
+                    if name not in self._busy:
+                        self._busy.add(name)
+                        group.create_task(self._carry_out(name, order))
+
+    async def expire_trash(self, retention: float) -> None:
+        """Runs forever. Removes deleted volumes after `retention` seconds, or earlier while their disk is low."""
+        while True:
+            await self._clock.sleep(PURGE_PERIOD)
+            await self._purge(lambda entry: self._clock.now() - entry.time >= retention or self._volumes.is_disk_low())
+
+    async def reclaim(self, filesystem: Path) -> bool:
+        """Empties the trash if it is on the same filesystem as this path. Returns whether anything was removed."""
+        try:  # eviction must not wait for a volumes directory on an unresponsive NAS
+            is_same = await probe(str(self.place), lambda: self.place.stat().st_dev == filesystem.stat().st_dev)
+        except OSError:
+            return False
+        return is_same and await self._purge(lambda _: True)
+
+    async def _purge(self, is_due: Callable[[TrashEntry], bool]) -> bool:
+        try:
+            async with self._removing:
+                purged = await isolated(self, self._volumes.purge, is_due)
+        except OSError as error:
+            log.warning("cannot remove deleted volumes: %s", error)
+            return False
+        for entry in purged:
+            log.info("permanently removed the %s data of volume %s", entry.reason, entry.volume)
+        return bool(purged)
+
+    async def _carry_out(self, name: str, order: str) -> None:
+        """Tries until it is done and answered, or the request changes."""
+        path = self.place / name
+        while self._orders.get(name) == order:
+            if order == MAKE:
+                response = await isolated(self.place, _make, path)
+            else:
+                async with self._removing:  # removing much data keeps the disk busy
+                    response = await isolated(self, self._remove, path, order == DISCARD)
+            try:
+                if response:
+                    note = {"metadata": {"annotations": {PREFIX + name: response}}}
+                    await self._api.patch(node_path(self._node), note)
+                    break
+            except failures() as error:
+                log.warning("cannot tell what became of volume %s, trying again in %.0f s: %s", name, RETRY, error)
+            await self._clock.sleep(RETRY)
+        self._busy.discard(name)
+        if self._orders.get(name, order) != order:
+            self._wake.set()
+
+    def _remove(self, path: Path, only_empty: bool) -> str:
+        """Returns the response; "" while the directory is in use. Blocks."""
+        if self._in_use(str(path)):
+            return ""
+        try:
+            if only_empty:
+                path.rmdir()
+                return GONE
+            unmount_all(self._mounter, path)
+            self._delete(path)
+        except FileNotFoundError:
+            return GONE
+        except OSError as error:
+            log.warning("cannot remove the folder of volume %s: %s", path.name, error)
+            # the directory contains files that we did not expect, so it is not removed
+            return GONE if only_empty else ""
+        return "" if path.exists() else GONE
+
+    def _delete(self, path: Path) -> None:
+        try:
+            self._volumes.delete(path.name, self._clock.now())
+        except OSError as error:
+            if error.errno not in (errno.ENOSPC, errno.EDQUOT):
+                raise
+            remove_tree(path)  # deleting a volume is how users free a full disk
+
+
+def _make(path: Path) -> str:
+    """Creates a volume directory durably, and returns the response for the provisioner."""
+    try:
+        path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        path.mkdir(exist_ok=True)
+        # containers may run as any user; the parent directory keeps other users of the host out
+        path.chmod(0o777)
+        sync_directory(path.parent)
+        sync_directory(path.parent.parent)
+    except OSError as error:
+        return local_path_volumes.failed(f"cannot make a folder for the volume: {error.strerror}")
+    return local_path_volumes.made(str(path))

@@ -1,0 +1,267 @@
+"""Finds the volumes behind a pod's PersistentVolumeClaims on this node, and checks whether the pod may use them."""
+
+import asyncio
+import stat
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import msgspec
+
+from apimachinery import Obj
+from apimachinery.integers import parse_unsigned
+from component_base.isolated_io import probe
+from kinds.podspec.node_matching import NodeSelector, node_matches
+from kubelet.api import Api
+from kubelet.containers.config_inputs import NodeProperties
+from kubelet.pod import HostPath, Pod, Volume
+from kubelet.volumes.csi.driver import CsiSource, source_from_inline_volume, source_from_pv
+from kubelet.volumes.csi.mounting import CsiMounter
+from kubelet.volumes.disks import VolumeMounter
+from kubelet.volumes.payload import AttachLimitError, NotAttachedError, VolumeError
+from kubelet.volumes.standard import ClaimRecord, StandardVolumes, is_standard
+
+PROTECTION = "kubernetes.io/pvc-protection"
+HOST_PATH, NFS = "kubernetes.io/host-path", "kubernetes.io/nfs"
+#: Names the group to which a PersistentVolume's files belong.
+GROUP = "pv.beta.kubernetes.io/gid"
+
+
+@dataclass(frozen=True, slots=True)
+class ClaimedVolume:
+    """A PVC, CSI or NFS volume, resolved to a path on this node."""
+
+    #: The path on this node: a directory, or a device file.
+    path: str
+    #: Whether the cluster has created it, so that fsGroup applies. A hostPath volume contains the host's own files.
+    managed: bool
+    #: Upstream's name for this kind of storage, such as `kubernetes.io/local-volume`.
+    plugin: str
+    #: The name of the PersistentVolume if it is a device file, else empty.
+    device_of: str = ""
+    read_only: bool = False
+    #: The disk that is mounted at `path` for this pod alone.
+    disk: str = ""
+    #: The directory that is bind-mounted at `path`.
+    directory: str = ""
+    #: The source of a hostPath PersistentVolume.
+    host_path: HostPath | None = None
+    #: The name of a `local` PersistentVolume.
+    local: str = ""
+    #: A supplemental group for all containers of the pod.
+    group: int | None = None
+
+    @property
+    def is_kubelet_mount(self) -> bool:
+        """Whether the kubelet has mounted it. Without that mount, `path` is an empty directory."""
+        return bool(self.disk or self.directory) or self.plugin == NFS
+
+
+def claim_name(pod: Pod, volume: Volume) -> str:
+    """Returns the name of the PVC behind a pod's volume; "" if there is none."""
+    if volume.persistentVolumeClaim is not None:
+        return volume.persistentVolumeClaim.claimName
+    return f"{pod.metadata.name}-{volume.name}" if volume.ephemeral is not None else ""
+
+
+def is_claimed(pod: Pod, volume: Volume) -> bool:
+    """Returns whether a volume is backed by a PVC, an inline CSI source or NFS."""
+    return bool(claim_name(pod, volume)) or volume.csi is not None or volume.nfs is not None
+
+
+async def mount_claimed_volumes(
+    api: Api,
+    pod: Pod,
+    node: NodeProperties,
+    csi: CsiMounter,
+    disks: VolumeMounter,
+    standard: StandardVolumes | None = None,
+) -> dict[str, ClaimedVolume]:
+    """Resolves and mounts a pod's PVC, NFS and CSI volumes concurrently, and returns them by name.
+
+    Raises VolumeError or StatusError, but only after all other volumes are mounted.
+    """
+
+    async def find(volume: Volume) -> ClaimedVolume:
+        try:
+            return await _find(api, pod, volume, node, csi, disks, standard)
+        except OSError as error:  # such as a full disk
+            raise VolumeError(f'MountVolume.SetUp failed for volume "{volume.name}" : {error}') from error
+
+    wanted, found = [volume for volume in pod.used_volumes() if is_claimed(pod, volume)], dict[str, ClaimedVolume]()
+    results = await asyncio.gather(*map(find, wanted), return_exceptions=True)
+    for volume, result in sorted(
+        zip(wanted, results, strict=True), key=lambda one: isinstance(one[1], NotAttachedError)
+    ):
+        if isinstance(result, BaseException):
+            raise result
+        found[volume.name] = result
+    return found
+
+
+async def _find(
+    api: Api,
+    pod: Pod,
+    volume: Volume,
+    node: NodeProperties,
+    csi: CsiMounter,
+    disks: VolumeMounter,
+    standard: StandardVolumes | None,
+) -> ClaimedVolume:
+    if volume.csi is not None:
+        return await _mount_csi(csi, pod, source_from_inline_volume(pod, volume))
+    if volume.nfs is not None:
+        return await _mount_nfs(disks, pod, volume.name, {"nfs": volume.nfs}, bool(volume.nfs.get("readOnly")))
+    held = await _volume(api, await _claim(api, pod, volume), node)
+    _check_mode(pod, volume.name, held["spec"])
+    if standard is not None and is_standard(held):
+        held = await probe(str(standard.directory), _with_current_path, held, standard)
+    read_only = volume.persistentVolumeClaim is not None and volume.persistentVolumeClaim.readOnly
+    found = await _open(pod, held["metadata"]["name"], held["spec"], read_only, csi, disks)
+    group = parse_unsigned((held["metadata"].get("annotations") or {}).get(GROUP, ""))
+    return replace(found, group=group) if group is not None and group < 1 << 32 else found
+
+
+def _with_current_path(volume: Obj, standard: StandardVolumes) -> Obj:
+    """Returns a `standard` PersistentVolume with the path at which its data are now, and records its PVC. Blocks."""
+    name, spec = volume["metadata"]["name"], volume["spec"]
+    path = standard.locate(name)
+    if path is None:
+        return volume
+    standard.record_claim(name, ClaimRecord.of(volume))
+    return {**volume, "spec": {**spec, "local": {"path": str(path)}}}
+
+
+async def _open(
+    pod: Pod, name: str, source: Obj, read_only: bool, csi: CsiMounter, disks: VolumeMounter
+) -> ClaimedVolume:
+    if source.get("csi"):
+        return await _mount_csi(csi, pod, source_from_pv(name, source, read_only))
+    if source.get("hostPath"):
+        own = msgspec.convert(source["hostPath"], HostPath)
+        if source.get("volumeMode") == "Block":
+            raise VolumeError(f"{own.path} is not a local volume's block device")
+        await probe(own.path, check_host_path, own)
+        return ClaimedVolume(own.path, False, HOST_PATH, read_only=read_only, host_path=own)
+    if source.get("nfs"):
+        return await _mount_nfs(disks, pod, name, source, read_only)
+    return await _local(disks, pod, name, source, read_only)
+
+
+async def _mount_nfs(disks: VolumeMounter, pod: Pod, name: str, source: Obj, read_only: bool) -> ClaimedVolume:
+    server, options = source["nfs"]["server"], [*(source.get("mountOptions") or ()), *["ro"] * read_only]
+    export = f"{f'[{server}]' if ':' in server else server}:{source['nfs']['path']}"
+    try:
+        at = await disks.share(pod.uid, name, export, options)
+    except VolumeError as error:
+        raise VolumeError(f'MountVolume.SetUp failed for volume "{name}" : {error}') from error
+    return ClaimedVolume(at, False, NFS, read_only=read_only)
+
+
+async def _mount_csi(csi: CsiMounter, pod: Pod, source: CsiSource) -> ClaimedVolume:
+    failed = f'{"MapVolume" if source.is_block else "MountVolume"}.SetUp failed for volume "{source.name}"'
+    try:
+        path, managed = await csi.bring(pod, source)
+    except VolumeError as error:
+        error_type = next(
+            (kind for kind in (NotAttachedError, AttachLimitError) if isinstance(error, kind)), VolumeError
+        )
+        raise error_type(f"{failed} : {error}") from error
+    if source.is_block and not await probe(path, Path(path).is_block_device):
+        raise VolumeError(f"{failed} : {path} is not a block device")
+    plugin = f"kubernetes.io/csi:{source.driver}"
+    return ClaimedVolume(
+        path, managed, plugin, device_of=source.name if source.is_block else "", read_only=source.read_only
+    )
+
+
+async def _claim(api: Api, pod: Pod, volume: Volume) -> Obj:
+    name = claim_name(pod, volume)
+    claim = await api.get(f"/api/v1/namespaces/{pod.metadata.namespace}/persistentvolumeclaims/{name}")
+    meta = claim["metadata"]
+    if volume.ephemeral is not None and all(
+        o.get("uid") != pod.uid for o in meta.get("ownerReferences") or () if o.get("controller")
+    ):
+        where = f"{pod.metadata.namespace}/{name}", f"{pod.metadata.namespace}/{pod.metadata.name}"
+        raise VolumeError(f"PVC {where[0]} was not created for pod {where[1]} (pod is not owner)")
+    if meta.get("deletionTimestamp") and PROTECTION not in (meta.get("finalizers") or ()):
+        raise VolumeError(f'PVC "{name}" is being deleted')
+    if not (claim.get("spec") or {}).get("volumeName") or (claim.get("status") or {}).get("phase") != "Bound":
+        raise VolumeError(f'PVC "{name}" is not bound')
+    return claim
+
+
+async def _volume(api: Api, claim: Obj, node: NodeProperties) -> Obj:
+    """The claim's volume, which must be bound to this claim and usable on this node."""
+    name, uid = claim["spec"]["volumeName"], claim["metadata"].get("uid")
+    volume: Obj = await api.get(f"/api/v1/persistentvolumes/{name}")
+    spec: Obj = volume.get("spec") or {}
+    holder = (spec.get("claimRef") or {}).get("uid")
+    if holder != uid:
+        raise VolumeError(
+            f"found PV object {name} but its pv.Spec.ClaimRef.UID {holder} does not point to claim.UID {uid}"
+        )
+    required = (spec.get("nodeAffinity") or {}).get("required")
+    terms = None if required is None else msgspec.convert(required, NodeSelector).nodeSelectorTerms
+    if not node_matches({}, terms, node.name, node.labels):
+        step = "MapVolume" if spec.get("volumeMode") == "Block" else "MountVolume"
+        raise VolumeError(f'{step}.NodeAffinity check failed for volume "{name}" : no matching NodeSelectorTerms')
+    if not any(spec.get(kind) for kind in ("hostPath", "local", "csi", "nfs")):
+        raise VolumeError(f'PersistentVolume "{name}" has no source this node supports (hostPath, local, csi, nfs)')
+    return volume
+
+
+def _check_mode(pod: Pod, name: str, source: Obj) -> None:
+    mode = source.get("volumeMode") or "Filesystem"
+    for wanted, field in (("Filesystem", "volumeMounts"), ("Block", "volumeDevices")):
+        used = [one.name for container in pod.all_containers() for one in getattr(container, field) or ()]
+        if mode != wanted and name in used:
+            raise VolumeError(f"volume {name} has volumeMode {mode}, but is specified in {field}")
+
+
+async def _local(disks: VolumeMounter, pod: Pod, name: str, source: Obj, read_only: bool) -> ClaimedVolume:
+    path, plugin = source["local"]["path"], "kubernetes.io/local-volume"
+    # A pod keeps its mount, and so its data, if the source is renamed or unmounted.
+    if not await probe(path, Path(path).exists) and not await disks.is_mounted(str(disks.target(pod.uid, name))):
+        what = f'MountVolume.NewMounter initialization failed for volume "{name}"'
+        raise VolumeError(f'{what} : path "{path}" does not exist')
+    is_disk = await probe(path, Path(path).is_block_device)
+    if source.get("volumeMode") == "Block":
+        if not is_disk:
+            raise VolumeError(f"{path} is not a local volume's block device")
+        return ClaimedVolume(path, False, plugin, device_of=name, read_only=read_only, local=name)
+    kind, options = source["local"].get("fsType") or "", source.get("mountOptions") or ()
+    if not is_disk:
+        modes = {mount.mountPropagation for container in pod.all_containers() for mount in container.volumeMounts or ()}
+        try:
+            at = await disks.bind(pod.uid, name, path, options, "Bidirectional" in modes)
+        except VolumeError as error:
+            raise VolumeError(f'MountVolume.SetUp failed for volume "{name}" : {error}') from error
+        is_writable = not read_only and "ro" not in options
+        return ClaimedVolume(at, is_writable, plugin, read_only=read_only, directory=path, local=name)
+    try:
+        at = await disks.bring(pod.uid, name, path, kind, options, read_only)
+    except VolumeError as error:
+        raise VolumeError(f'MountVolume.MountDevice failed for volume "{name}" : local: {error}') from error
+    return ClaimedVolume(at, not read_only, plugin, read_only=read_only, disk=path, local=name)
+
+
+_HOST_PATH_TYPES: dict[str, tuple[Callable[[int], bool], str]] = {
+    "Directory": (stat.S_ISDIR, "a directory"),
+    "File": (stat.S_ISREG, "a file"),
+    "Socket": (stat.S_ISSOCK, "a socket file"),
+    "CharDevice": (stat.S_ISCHR, "a character device"),
+    "BlockDevice": (stat.S_ISBLK, "a block device"),
+}
+
+
+def check_host_path(source: HostPath) -> None:
+    """Validates a hostPath's type, first creating the path for the OrCreate types. Raises VolumeError."""
+    path, kind = Path(source.path), (source.type or "").removesuffix("OrCreate")
+    if not kind:
+        return
+    if kind != source.type and not path.exists():
+        path.mkdir(0o755, parents=True, exist_ok=True) if kind == "Directory" else path.touch(mode=0o644)
+    check, noun = _HOST_PATH_TYPES[kind]
+    if not path.exists() or not check(path.stat().st_mode):
+        raise VolumeError(f"hostPath type check failed: {source.path} is not {noun}")

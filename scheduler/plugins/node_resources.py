@@ -1,0 +1,202 @@
+"""NodeResourcesFit: enough CPU, memory, storage, extended resources and pod slots. It prefers nodes with much room, or
+what its arguments say.
+
+BalancedAllocation: the score of NodeResourcesBalancedAllocation. ImageLocality: prefers nodes that have the pod's
+images, above all large ones that many nodes have.
+"""
+
+from collections.abc import Callable, Sequence
+from itertools import pairwise
+from math import sqrt
+from typing import Any
+
+from apimachinery import Obj
+from scheduler.arrays import Ints, Mask, Scores, np
+from scheduler.node_table import NodeTable
+from scheduler.plugins import MAX_SCORE, FilterResult
+from scheduler.pod_info import PodInfo
+
+#: All pods count for these resources, and for others only those that request them.
+NATIVE = ("cpu", "memory", "ephemeral-storage")
+CPU_AND_MEMORY: Sequence[Obj] = {"name": "cpu", "weight": 1}, {"name": "memory", "weight": 1}
+LEAST_ALLOCATED = {"type": "LeastAllocated", "resources": CPU_AND_MEMORY}
+
+
+def _score_by_share(shape: Sequence[Obj]) -> Any:
+    """By the used share in per cent the score, on the line through the points of `shape`."""
+    points = [(one["utilization"], one["score"] * 10) for one in shape]
+    scores = [points[0][1]] * (points[0][0] + 1)
+    for (low, before), (high, after) in pairwise(points):
+        scores += [before + int((after - before) * (one - low) / (high - low)) for one in range(low + 1, high + 1)]
+    return np.array(scores + [scores[-1]] * (101 - len(scores)), dtype=np.int64)
+
+
+class NodeResourcesFit:
+    """Filters and scores nodes by their free resources.
+
+    `fits` and `score_one` are single-node versions of `filter` and `score`, twenty times faster.
+    """
+
+    name = "NodeResourcesFit"
+
+    def __init__(
+        self, is_provided: Callable[[str], bool], scoringStrategy: Obj = LEAST_ALLOCATED, **ignored: Sequence[str]
+    ) -> None:
+        """`is_provided` says which resources DynamicResources gives on nodes that have none themselves."""
+        self._is_provided = is_provided
+        self._weights = [(one["name"], one["weight"] or 1) for one in scoringStrategy["resources"] or CPU_AND_MEMORY]
+        self._counts_free = scoringStrategy["type"] == "LeastAllocated"
+        ratio = scoringStrategy.get("requestedToCapacityRatio")
+        self._scores = _score_by_share(ratio["shape"]) if ratio else None
+        self._rounds = int(ratio is not None)
+        #: Extended resources, or how they begin, up to the slash.
+        self._ignored = {one for one in ignored.get("ignoredResources", ()) if "/" in one}
+        self._ignored |= {f"{group}/" for group in ignored.get("ignoredResourceGroups", ())}
+
+    def _requests(self, pod: PodInfo) -> dict[str, int]:
+        if not (ignored := self._ignored):
+            return pod.requests
+        return {r: n for r, n in pod.requests.items() if r not in ignored and r[: r.find("/") + 1] not in ignored}
+
+    def filter(self, pod: PodInfo, table: NodeTable, freed: Callable[[str], Ints] | None = None) -> FilterResult:
+        """Rejects nodes with insufficient resources. `freed` gives per-node amounts to count as free though in use."""
+        result = FilterResult()
+        for resource, amount in {**self._requests(pod), "pods": 1}.items():
+            if amount == 0:
+                continue
+            there = table.column(table.allocatable, resource)
+            free = there - (table.pod_count if resource == "pods" else table.column(table.requested, resource))
+            short = table.live & ((free + freed(resource) if freed else free) < amount)
+            if self._is_provided(resource):
+                short = short & (there > 0)
+            result.add("Too many pods" if resource == "pods" else f"Insufficient {resource}", short)
+        return result
+
+    def large_enough(self, pod: PodInfo, table: NodeTable) -> Mask:
+        """Returns a mask of the nodes on which the pod would fit if they were empty."""
+        mask = table.live
+        for resource, amount in self._requests(pod).items():
+            there = table.column(table.allocatable, resource)
+            mask = mask & ((there >= amount) | (there == 0) & self._is_provided(resource))
+        return mask
+
+    def fits(self, pod: PodInfo, table: NodeTable, row: int) -> bool:
+        if table.pod_count.item(row) + 1 > table.column(table.allocatable, "pods").item(row):
+            return False
+        for resource, amount in self._requests(pod).items():
+            if amount:
+                after = table.column(table.requested, resource).item(row) + amount
+                there = table.column(table.allocatable, resource).item(row)
+                if after > there and (there or not self._is_provided(resource)):
+                    return False
+        return True
+
+    def score(self, pod: PodInfo, table: NodeTable, feasible: Mask) -> Any:
+        """Returns each node's weighted average of per-resource scores, with the pod added."""
+        total = np.zeros(table.size, dtype=np.int64)
+        counted = np.zeros(table.size, dtype=np.int64)
+        for resource, weight in self._weights:
+            amount = pod.weighed.get(resource, 0)
+            if amount or resource in NATIVE:
+                allocatable = table.column(table.allocatable, resource)
+                part = table.column(table.weighed, resource) + amount
+                part = allocatable - part if self._counts_free else part
+                with np.errstate(divide="ignore"):
+                    score = (part * 100 // allocatable).clip(0, 100)
+                score = score if self._scores is None else self._scores[score] * (allocatable > 0)
+                weights = ((allocatable if self._scores is None else score) > 0) * weight
+                total += score * weights
+                counted += weights
+        with np.errstate(divide="ignore"):
+            return (total * 2 + counted * self._rounds) // (counted * 2)
+
+    def score_one(self, pod: PodInfo, table: NodeTable, row: int) -> int:
+        total = counted = 0
+        for resource, weight in self._weights:
+            amount, allocatable = pod.weighed.get(resource, 0), table.column(table.allocatable, resource).item(row)
+            if allocatable > 0 and (amount or resource in NATIVE):
+                part = table.column(table.weighed, resource).item(row) + amount
+                part = allocatable - part if self._counts_free else part
+                score = min(max(part * 100 // allocatable, 0), 100)
+                score = score if self._scores is None else self._scores.item(score)
+                if score or self._scores is None:
+                    total += score * weight
+                    counted += weight
+        return (total * 2 + counted * self._rounds) // (counted * 2) if counted else 0
+
+
+class BalancedAllocation:
+    """Prefers nodes where the pod brings the used shares of its resources closer together."""
+
+    name = "NodeResourcesBalancedAllocation"
+
+    def __init__(self, resources: Sequence[Obj] = CPU_AND_MEMORY) -> None:
+        self._resources = [one["name"] for one in resources or CPU_AND_MEMORY]
+
+    def score(self, pod: PodInfo, table: NodeTable, feasible: Mask) -> Any:
+        if not any(pod.requests.get(resource) for resource in self._resources):
+            return None
+        if {*self._resources} != {"cpu", "memory"}:  # hardly anybody wants others
+            return np.fromiter((self.score_one(pod, table, row) for row in range(table.size)), np.int64, table.size)
+        scores = []
+        for requests in ({}, pod.requests):
+            shares, both = [], table.live
+            for resource in self._resources:
+                allocatable = table.column(table.allocatable, resource)
+                used = table.column(table.requested, resource) + requests.get(resource, 0)
+                with np.errstate(divide="ignore", invalid="ignore"):
+                    shares.append((used / allocatable).clip(max=1.0))
+                both = both & (allocatable > 0)
+            deviation = np.where(both, abs(shares[0] - shares[1]) / 2, 0.0)
+            scores.append(((1 - deviation) * 100).astype(np.int64))
+        return (scores[1] - scores[0] + 50) // 2 + 50
+
+    def score_one(self, pod: PodInfo, table: NodeTable, row: int) -> int:
+        if not any(pod.requests.get(resource) for resource in self._resources):
+            return 0
+        before, after = [], []
+        for resource in self._resources:
+            amount, allocatable = pod.requests.get(resource, 0), table.column(table.allocatable, resource).item(row)
+            if allocatable > 0 and (amount or resource in NATIVE):
+                used = table.column(table.requested, resource).item(row)
+                before.append(min(used / allocatable, 1.0))
+                after.append(min((used + amount) / allocatable, 1.0))
+        return (_balance(after) - _balance(before) + 50) // 2 + 50
+
+
+def _balance(shares: Sequence[float]) -> int:
+    if len(shares) < 3:
+        return int((1 - abs(shares[0] - shares[-1]) / 2) * 100) if shares else 100
+    mean = sum(shares) / len(shares)
+    return int((1 - sqrt(sum((one - mean) ** 2 for one in shares) / len(shares))) * 100)
+
+
+#: Less than the minimum for the whole pod has no effect, and more than the maximum per container adds nothing.
+MIN_IMAGE_BYTES, MAX_IMAGE_BYTES = 23 << 20, 1000 << 20
+#: So many results are kept until a node has other images.
+MAX_CACHED_SCORES = 100
+
+
+class ImageLocality:
+    name = "ImageLocality"
+
+    def score(self, pod: PodInfo, table: NodeTable, feasible: Mask) -> Scores | None:
+        if not any(image in table.images for image in pod.images):
+            return None
+        known = table.image_scores.get(pod.images)
+        if known is None:
+            if len(table.image_scores) >= MAX_CACHED_SCORES:
+                table.image_scores.clear()
+            known = table.image_scores[pod.images] = self._judge(pod, table)
+        return known
+
+    def _judge(self, pod: PodInfo, table: NodeTable) -> Scores:
+        total = np.zeros(table.size)
+        for image in pod.images:
+            if (found := table.images.get(image)) is not None:
+                size, rows = found
+                # Counting the share of nodes that have it keeps a few nodes from getting all pods of an image.
+                weight = size * rows.bit_count() // len(table)
+                total += weight * np.fromiter((rows >> row & 1 for row in range(table.size)), np.int64, table.size)
+        most = MAX_IMAGE_BYTES * len(pod.pod.spec.containers + pod.pod.spec.initContainers)
+        return (total.clip(MIN_IMAGE_BYTES, most) - MIN_IMAGE_BYTES) * MAX_SCORE // (most - MIN_IMAGE_BYTES)

@@ -1,0 +1,124 @@
+"""Counts placed pods per node, and updates the counts when pods appear or disappear instead of counting for each
+decision.
+
+They are used in two ways. For a new pod, the scheduler needs the number of pods that match a selector (`PodQuery`).
+Placed pods have affinity terms about other pods (`PlacedTerm`); equal terms of pods from one template are stored once.
+"""
+
+from collections import OrderedDict
+from collections.abc import Callable, Hashable, Iterable, Mapping
+from dataclasses import dataclass
+from typing import Generic, TypeVar
+
+from component_base.free_memory import empty_at_rest
+from scheduler.arrays import Ints, np
+from scheduler.node_table import NodeTable
+from scheduler.pod_info import PodInfo
+from scheduler.selectors import exact_labels
+from scheduler.views import PodTerm
+
+T = TypeVar("T")
+#: The number of questions with stored counts; the least recently used is dropped first.
+MAX_CACHED_QUERIES = 512
+
+
+@dataclass(frozen=True, slots=True)
+class PodQuery:
+    """A query for per-node pod counts, cached under `key`.
+
+    Only pods with all of `labels` can match. `matches` may return a weight instead of a boolean.
+    """
+
+    key: tuple[object, ...]
+    labels: Mapping[str, str]
+    matches: Callable[[PodInfo], int]
+
+
+@dataclass(slots=True, eq=False)
+class PlacedTerm:
+    """An affinity term shared by `pods` scheduled pods, first by `owner`. `weight` None means required
+    anti-affinity.
+    """
+
+    term: PodTerm
+    owner: PodInfo
+    weight: float | None
+    pods: int
+    counts: Ints
+
+
+class LabelIndex(Generic[T]):
+    """Indexes each entry by one label that its matching pods must have, so that a pod is compared with few entries."""
+
+    def __init__(self) -> None:
+        self.entries: OrderedDict[Hashable, T] = OrderedDict()
+        self._anchors: dict[Hashable, tuple[str, str] | None] = {}  # None: every pod may match
+        self._by_anchor: dict[tuple[str, str] | None, dict[Hashable, T]] = {}
+
+    def add(self, key: Hashable, labels: Mapping[str, str], entry: T) -> None:
+        rarest = min(labels.items(), key=lambda pair: len(self._by_anchor.get(pair, ())), default=None)
+        self._anchors[key] = rarest
+        self.entries[key] = self._by_anchor.setdefault(rarest, {})[key] = entry
+
+    def remove(self, key: Hashable) -> None:
+        anchor = self._anchors.pop(key)
+        del self.entries[key], self._by_anchor[anchor][key]
+        if not self._by_anchor[anchor]:
+            del self._by_anchor[anchor]
+
+    def about(self, pod: PodInfo) -> list[T]:
+        """The entries that the pod may match."""
+        anchors = (None, *pod.pod.metadata.labels.items()) if self.entries else ()
+        return [entry for anchor in anchors for entry in self._by_anchor.get(anchor, {}).values()]
+
+
+class PodCounts:
+    """Incrementally updated per-node counts of matching pods and of affinity terms."""
+
+    def __init__(self, table: NodeTable, placed: Callable[[PodQuery], Iterable[tuple[str, PodInfo]]]) -> None:
+        """`placed` yields the pods that may match a new question, with the names of their nodes."""
+        self._table = table
+        self._placed = placed
+        self._answers: LabelIndex[tuple[PodQuery, Ints]] = LabelIndex()
+        self.wishes: LabelIndex[PlacedTerm] = LabelIndex()
+        empty_at_rest(self.forget)
+
+    def ask(self, question: PodQuery) -> Ints:
+        """Returns the number of matching pods per node. The array is shared: use it at once and do not modify it."""
+        known = self._answers.entries
+        if question.key not in known:
+            counts = np.zeros(self._table.size, dtype=np.int64)
+            for node, pod in self._placed(question):
+                if (row := self._table.rows.get(node, -1)) >= 0 and (amount := question.matches(pod)):
+                    counts[row] += amount
+            self._answers.add(question.key, question.labels, (question, counts))
+            if len(known) > MAX_CACHED_QUERIES:
+                self._answers.remove(next(iter(known)))
+        known.move_to_end(question.key)
+        return known[question.key][1]
+
+    def count(self, row: int, pod: PodInfo, sign: int) -> None:
+        """Updates the counts for a pod added to (`sign` 1) or removed from (-1) the node in `row`."""
+        for query, counts in self._answers.about(pod):
+            if amount := query.matches(pod):
+                counts[row] += sign * amount
+        for key, term, weight in pod.wishes:
+            if key not in self.wishes.entries:
+                assert sign > 0, f"{pod.key} leaves, but was never counted"
+                placed = PlacedTerm(term, pod, weight, 0, np.zeros(self._table.size, dtype=np.int64))
+                self.wishes.add(key, exact_labels(term.labelSelector), placed)
+            entry = self.wishes.entries[key]
+            entry.counts[row] += sign
+            entry.pods += sign
+            if not entry.pods:
+                self.wishes.remove(key)
+
+    def grow(self, rows: int) -> None:
+        """Extends the counts by `rows` new rows of the node table. That is rare, since the table doubles."""
+        self.forget()
+        for entry in self.wishes.entries.values():
+            entry.counts = np.concatenate([entry.counts, np.zeros(rows, dtype=np.int64)])
+
+    def forget(self) -> None:
+        """Clears the cached queries, as needed when namespace labels change: terms may select pods by them."""
+        self._answers = LabelIndex()

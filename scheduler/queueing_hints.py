@@ -1,0 +1,27 @@
+"""Queueing hints: which unschedulable pods to retry when a pod is added to or removed from a node (KEP-4247)."""
+
+from scheduler import selectors
+from scheduler.plugins.inter_pod_affinity import NamespaceLabels, term_matches
+from scheduler.plugins.node_constraints import conflict
+from scheduler.pod_info import PodInfo, required
+from scheduler.queue import QueuedPod
+
+#: So many comparisons cost about as much as another attempt, before which a pod waits out its backoff at no cost.
+MAX_COMPARISONS = 50
+
+
+def concerns(other: PodInfo, waiting: QueuedPod, labels_of: NamespaceLabels) -> bool:
+    """Returns whether `other` may change the result of a `queue.SELECTIVE` filter for a queued pod. Counts the call."""
+    waiting.compared += 1
+    pod, spec, meta = waiting.pod, waiting.pod.pod.spec, other.pod.metadata
+    spread = spec.topologySpreadConstraints if meta.namespace == pod.pod.metadata.namespace else ()
+    # Affinity counts for a deletion, too: when the last pod of its own group is gone, a pod may start anywhere.
+    terms = *required(spec.affinity, anti=True), *required(spec.affinity, anti=False)
+    return (
+        waiting.compared > MAX_COMPARISONS
+        or any(conflict(wanted, used) for wanted in pod.host_ports for used in other.host_ports)
+        or ("PodTopologySpread" in waiting.blocked_by and not spec.topologySpreadConstraints)  # its profile's defaults
+        or any(selectors.matches(one.labelSelector, meta.labels) for one in spread)
+        or any(term_matches(term, pod, other, labels_of) for term in terms)
+        or any(term_matches(term, other, pod, labels_of) for term in required(other.pod.spec.affinity, anti=True))
+    )

@@ -1,0 +1,70 @@
+"""The flags that all upstream Kubernetes components have."""
+
+import re
+from ssl import TLSVersion
+
+import orjson
+
+from apimachinery import RELEASE
+from apimachinery.schema import definitions
+from component_base.flags import Flag, FlagSet, Values, parse_boolean
+from component_base.tls_options import TlsOptions, parse_suites
+from serving.version import VERSION
+
+_SWITCHES = """\
+contention-profiling log-json-split-stream log-text-split-stream permit-address-sharing
+permit-port-sharing profiling"""
+_TEXTS = """\
+allow-metric-labels allow-metric-labels-manifest disabled-metrics log-flush-frequency
+log-json-info-buffer-size log-text-info-buffer-size min-compatibility-version show-hidden-metrics-for-version
+vmodule"""
+_TLS = dict.fromkeys(("", "VersionTLS10", "VersionTLS11", "VersionTLS12"), TLSVersion.TLSv1_2)
+_TLS["VersionTLS13"] = TLSVersion.TLSv1_3
+
+
+def declare(flags: FlagSet, more_switches: str = "", more_texts: str = "") -> None:
+    """Declares the shared flags. `more_switches` and `more_texts` name boolean and string flags without effect here."""
+    flags.integer("v", 0, "verbosity of the log: 4 and more show debugging", 0)
+    flags.choice("logging-format", "text", ("text", "json"), "form of log lines")
+    flags.choice("tls-min-version", "", tuple(_TLS), "oldest version of TLS that is spoken: 1.2, or 1.3")
+    help_text = "suites of TLS 1.2, by Go's names (default: those of OpenSSL)"
+    flags.add(Flag("tls-cipher-suites", (), help_text, "strings", parse_suites, repeated=True))
+    help_text = "not supported: OpenSSL takes `Groups` from the file that OPENSSL_CONF names"
+    flags.add(Flag("tls-curve-preferences", "", help_text, "ints", _no_curves))
+    flags.boolean("disable-http2-serving", False, "the apiserver speaks only HTTP/1.1, as the other services do")
+    flags.integer(
+        "http2-max-streams-per-connection", 0, "requests that a client may have on one connection (0: 100)", 0
+    )
+    help_text = "features to switch on or off; most have no effect here"
+    flags.switches("feature-gates", help_text, known=lambda: orjson.loads(definitions.data("features.json")))
+    flags.add(Flag("version", False, "prints the version and ends; v1.37.0-NAME: reports this", "bool", _version))
+    for name in f"{_SWITCHES} {more_switches}".split():
+        flags.boolean(name, False, "accepted, without effect")
+    for name in f"{_TEXTS} {more_texts}".split():
+        flags.string(name, "", "accepted, without effect")
+
+
+def handshakes(values: Values) -> TlsOptions:
+    return TlsOptions(_TLS[values["tls-min-version"]], suites=values["tls-cipher-suites"])
+
+
+def streams(values: Values) -> int:
+    """Returns the maximum number of HTTP/2 streams per connection, or 0 if HTTP/2 is disabled."""
+    return 0 if values["disable-http2-serving"] else values["http2-max-streams-per-connection"] or 100
+
+
+def _no_curves(text: str) -> str:
+    if text:
+        raise ValueError("Python cannot order curves; name them as `Groups` in the file of OPENSSL_CONF instead")
+    return text
+
+
+def _version(text: str) -> str:
+    if re.fullmatch(rf"v{re.escape(RELEASE)}\.0([-+][\w.+-]+)?", text):
+        VERSION["gitVersion"] = text
+    elif text[:1] == "v":
+        raise ValueError(f"{text!r} does not begin with v{RELEASE}.0, which this is")
+    elif text == "raw" or parse_boolean(text):
+        print(f"Kubernetes {VERSION['gitVersion']}")
+        raise SystemExit(0)
+    return text

@@ -1,0 +1,227 @@
+"""One listening port of a service: an ASGI application on uvicorn's protocol, with or without TLS.
+
+We do not use uvicorn's own `Server`, which installs signal handlers and wakes up ten times a second. After certificate
+files have changed, new connections use them within a second, without polling.
+"""
+
+import asyncio
+import logging
+import socket
+import ssl
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from itertools import chain
+from pathlib import Path
+from types import MappingProxyType
+from typing import Any
+
+import uvicorn
+from uvicorn.config import Config
+
+from component_base.clock import Clock, SystemClock
+from component_base.listening.listener import Listener, listen
+from component_base.listening.tls import TlsConnection
+from component_base.polling import Polling
+from component_base.tls_options import DEFAULT_TLS_OPTIONS, TlsOptions
+from serving import any_certificate
+from serving.protocol import KEEP_ALIVE_SECONDS, Http1Protocol, HttpServerState
+
+log = logging.getLogger(__name__)
+App = Callable[[Any, Any, Any], Awaitable[None]]
+
+RELOAD_SECONDS = 1.0
+
+
+def small_app(answer: Callable[[str, str], tuple[int, bytes, str, *tuple[tuple[bytes, bytes], ...]]]) -> App:
+    """Returns a minimal ASGI application. The handler maps (path, client IP) to (status, body, media
+    type, *headers).
+    """
+
+    async def serve(scope: Any, receive: Any, send: Any) -> None:
+        status, body, kind, *more = answer(scope["path"], (scope["client"] or ("",))[0])
+        headers = [(b"content-type", kind.encode()), (b"content-length", str(len(body)).encode()), *more]
+        await send({"type": "http.response.start", "status": status, "headers": headers})
+        await send({"type": "http.response.body", "body": body})
+
+    return serve
+
+
+class HttpServer:
+    """Plain HTTP, for ports on loopback: health and metrics."""
+
+    _has_tls = False
+
+    def __init__(self, app: App, address: str, port: int, *, clock: Clock | None = None) -> None:
+        self._app = app
+        self._address = address
+        #: After `start` the actual one, also if 0 was requested.
+        self.port = port
+        self._clock = clock or SystemClock()
+        self._listener: Listener | None = None
+        self.state = HttpServerState(self._clock)
+
+    def protocols(self) -> Callable[[], asyncio.Protocol]:
+        """A factory of protocols, each for one connection, which need not come through the port."""
+        config = Config(
+            self._app,
+            http=Http1Protocol,
+            ws="none",
+            lifespan="off",
+            interface="asgi3",
+            log_config=None,
+            access_log=False,
+            proxy_headers=False,
+            server_header=False,
+            date_header=False,
+            timeout_keep_alive=KEEP_ALIVE_SECONDS,
+        )
+        vars(uvicorn)["Config"] = Config  # `load` asks the package for it, which would import all of that
+        config.load()
+        loop = asyncio.get_running_loop()
+        return lambda: Http1Protocol(config, self.state, {}, loop)
+
+    async def start(self, listener: socket.socket | None = None) -> None:
+        """Starts serving on `listener`, or else binds the configured address. Raises OSError."""
+        listener = listener or listen(self._address, self.port)
+        try:
+            self._listener = Listener(listener, self.protocols(), self._has_tls, self._accept_delay)
+        except BaseException:
+            listener.close()
+            raise
+        self.port = self._listener.port
+
+    def _accept_delay(self) -> float:
+        return self.state.accept_delay() if self.state.accept_delay is not None else 0.0
+
+    async def stop(self, grace: float = 2.0) -> None:
+        """Accepts no new connections; running requests get `grace` seconds, then they are cancelled."""
+        if self._listener is None:
+            return
+        self._listener.close()
+        await asyncio.sleep(0)  # a connection that was just accepted is set up first
+        self.state.outbox.flush()
+        for connection in list(self.state.connections):
+            connection.shutdown()
+        self.state.cohorts.begin_all()
+        if self.state.tasks:
+            await asyncio.wait(list(self.state.tasks), timeout=grace)
+        for connection in list(self.state.connections):
+            connection.abandon()
+        for writer in list(self.state.taken):
+            writer.close()
+        left = list(self.state.tasks)
+        for task in left:
+            task.cancel()
+        await asyncio.gather(*left, return_exceptions=True)
+
+
+class HttpsServer(HttpServer):
+    """An HTTPS server for an ASGI application, with SNI, client certificates and certificate reloading."""
+
+    _has_tls = True
+
+    def __init__(
+        self,
+        app: App,
+        address: str,
+        port: int,
+        certificate_file: Path,
+        key_file: Path,
+        client_ca_files: Sequence[Path] = (),
+        *,
+        clock: Clock | None = None,
+        any_certificate: bool = False,
+        security: str = "",
+        by_name: Mapping[str, tuple[Path, Path]] = MappingProxyType({}),
+        handshakes: TlsOptions = DEFAULT_TLS_OPTIONS,
+        polling: Polling | None = None,
+        streams: int = 0,
+    ) -> None:
+        """With `client_ca_files`, clients may present a certificate, which one of these CAs must have signed.
+
+        - `any_certificate`: the handshake accepts any, and the application checks the issuer for every request.
+
+        - `security`: the Strict-Transport-Security header of all responses.
+
+        - `by_name`: certificate and key by SNI hostname; `*.` stands for one label.
+
+        - `streams`: enables HTTP/2, with this many concurrent requests per connection.
+        """
+        super().__init__(app, address, port, clock=clock)
+        self._streams = streams
+        self.state.polling = polling
+        self.state.trusts = self._trusts
+        if security:
+            self.state.more = ((b"strict-transport-security", security.encode()),)
+        self._certificate_file = Path(certificate_file)
+        #: "" is for all other hosts.
+        self._pairs = {**by_name, "": (self._certificate_file, Path(key_file))}
+        self._client_ca_files = tuple(Path(file) for file in client_ca_files)
+        self._any_certificate, self._handshakes = any_certificate, handshakes
+        self._current: dict[str, ssl.SSLContext] = {}
+        self._seen: tuple[float, ...] = ()
+        self._looked = 0.0
+
+    def protocols(self) -> Callable[[], asyncio.Protocol]:
+        http1 = http2 = super().protocols()
+        if self._streams:
+            from serving.http2 import Http2Protocol  # only the apiserver has use for it
+
+            http2 = partial(Http2Protocol, self._app, self.state, self._streams)
+        return partial(TlsConnection, self.ssl_context(), lambda agreed: http2() if agreed == "h2" else http1())
+
+    def ssl_context(self) -> ssl.SSLContext:
+        """The context to listen with; for each handshake it switches to a context made from the present files."""
+        self._seen, self._looked = self._changed(), self._clock.monotonic()
+        self._current = {name: self._build(*pair) for name, pair in self._pairs.items()}
+        front = self._build(*self._pairs[""])
+        front.sni_callback = self._choose
+        return front
+
+    def _choose(self, connection: ssl.SSLObject, server_name: str | None, context: ssl.SSLContext) -> None:
+        now = self._clock.monotonic()
+        if now - self._looked >= RELOAD_SECONDS:
+            self._looked = now
+            try:
+                if (seen := self._changed()) != self._seen:
+                    self._current = {name: self._build(*pair) for name, pair in self._pairs.items()}
+                    self._seen = seen
+                    log.info("serving with the certificate that is now in %s", self._certificate_file)
+            except (OSError, ssl.SSLError) as error:
+                log.warning("keeping the old certificate: %s cannot be loaded: %s", self._certificate_file, error)
+        host = (server_name or "").lower().rstrip(".")
+        names = (host, f"*.{host.partition('.')[2]}", "")
+        connection.context = next(self._current[name] for name in names if name in self._current)
+
+    def _trusts(self, certificate: bytes, intermediates: Sequence[bytes]) -> bool:
+        from serving.client_certificates import (  # only needed when the port is full
+            ClientCaPool,
+            ClientCertificateError,
+        )
+
+        for file in self._client_ca_files:
+            with suppress(ClientCertificateError, OSError, ValueError):
+                ClientCaPool(file, self._clock).verify(certificate, intermediates)
+                return True
+        return False
+
+    def _changed(self) -> tuple[float, ...]:
+        files = (*chain(*self._pairs.values()), *self._client_ca_files)
+        return tuple(file.stat().st_mtime for file in files)
+
+    def _build(self, certificate: Path, key: Path) -> ssl.SSLContext:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        self._handshakes.limit(context)
+        context.set_alpn_protocols(["h2", "http/1.1"] if self._streams else ["http/1.1"])
+        # One session ticket, as Go sends: each one costs a fifth of a handshake with client certificates. With none,
+        # clients that wait for an acknowledgement before they write again (no TCP_NODELAY) would lose 40 ms.
+        context.num_tickets = 1
+        context.load_cert_chain(certificate, key)
+        if self._client_ca_files:
+            context.verify_mode = ssl.CERT_OPTIONAL
+            for file in self._client_ca_files:
+                context.load_verify_locations(file)
+            if self._any_certificate:
+                any_certificate.accept(context, self._client_ca_files)
+        return context

@@ -1,0 +1,173 @@
+"""Extends click with kubectl's conventions: flags anywhere, `-o=json`, `--wait=false`, suggestions for mistyped names.
+
+click supports none of these; `Command` and `CommandGroup` add them, and give every command the connection flags
+(decision 15).
+"""
+
+import asyncio
+import difflib
+import importlib
+import inspect
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+import click
+
+
+@dataclass(frozen=True, slots=True)
+class CommandEntry:
+    """A lazily imported command: its module, its name there (`attribute`), and its help line and section."""
+
+    module: str
+    attribute: str
+    help: str
+    section: str
+
+    def load(self) -> click.Command:
+        return getattr(importlib.import_module(self.module), f"{self.attribute}_command")
+
+
+def normalize_arguments(arguments: Sequence[str], options: Sequence[click.Parameter]) -> list[str]:
+    """Rewrites arguments to click's form; leaves everything after `--` unchanged."""
+    switches = [option for option in options if isinstance(option, click.Option) and option.is_flag]
+    flags = {name: option for option in switches for name in option.opts}
+    with_value = {name for option in options if not getattr(option, "is_flag", True) for name in option.opts}
+    given: list[str] = []
+    for place, word in enumerate(arguments):
+        if word == "--":
+            return [*given, *arguments[place:]]
+        name, equals, value = word.partition("=")
+        if equals and name in flags and value.lower() in ("true", "false", "1", "0"):
+            given += [name] if value.lower() in ("true", "1") else flags[name].secondary_opts[:1]
+        elif equals and len(name) == 2 and name in with_value:
+            given += [name, value]
+        else:
+            given.append(word)
+    return given
+
+
+def connection_options(hidden: bool) -> list[click.Option]:
+    """Returns the global flags such as --kubeconfig and --namespace. Subcommands hide them, since `skiffctl --help`
+    lists them once.
+    """
+    options = [
+        click.Option(["-n", "--namespace"], help="Namespace of the objects."),
+        click.Option(["--kubeconfig"], help="Path of the kubeconfig."),
+        click.Option(["--context"], help="Context of the kubeconfig."),
+        click.Option(["--cluster"], help="Cluster of the kubeconfig."),
+        click.Option(["--user"], help="User of the kubeconfig."),
+        click.Option(["-s", "--server"], help="URL of the API server."),
+        click.Option(["--token"], help="Bearer token."),
+        click.Option(["--as", "as_user"], help="User to act as."),
+        click.Option(["--as-group"], multiple=True, help="Group to act as."),
+        click.Option(["--as-uid"], help="UID to act as."),
+        click.Option(["--as-user-extra"], multiple=True, help="KEY=VALUE to act with."),
+        click.Option(["--certificate-authority"], help="PEM file that the server's certificate is from."),
+        click.Option(["--client-certificate"], help="PEM file of your certificate."),
+        click.Option(["--client-key"], help="PEM file of its key."),
+        click.Option(["--tls-server-name"], help="The name in the server's certificate."),
+        click.Option(["--proxy-url"], help="HTTP proxy that leads to the server."),
+        click.Option(["--insecure-skip-tls-verify/--tls-verify"], default=None, help="Trust any server's certificate."),
+        click.Option(["--request-timeout"], help="Seconds for one request, e.g. 5s."),
+        click.Option(["-v", "--v", "verbosity"], type=int, help="6 and above: show each request."),
+        *(click.Option([f"--{name}"], expose_value=False, hidden=True) for name in ("cache-dir", "kuberc")),
+        *(
+            click.Option([f"--{name}"], is_flag=True, expose_value=False, hidden=True)
+            for name in ("match-server-version", "disable-compression")
+        ),
+    ]
+    for option in options:
+        option.hidden = hidden or option.hidden
+    return options
+
+
+class Command(click.Command):
+    """A command whose function gets a Session as its first argument, and may be a coroutine function."""
+
+    def __init__(self, *args: Any, **more: Any) -> None:
+        super().__init__(*args, **more)
+        taken = {name for option in self.params for name in option.opts}
+        shared = [option for option in connection_options(hidden=True) if not taken & set(option.opts)]
+        self.params = [*self.params, *shared]
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        ctx.meta["skiff.dashed"] = len(args) - args.index("--") - 1 if "--" in args else 0
+        return super().parse_args(ctx, normalize_arguments(args, self.params))
+
+    def invoke(self, ctx: click.Context) -> Any:
+        return call(self.callback, ctx)
+
+
+def call(callback: Callable[..., Any] | None, ctx: click.Context) -> Any:
+    """Runs a command's function with a session that is closed afterwards."""
+    from skiff.ctl.session import Flags, Session
+
+    assert callback is not None
+    own = {**ctx.params}
+    session = Session(Flags.collect(ctx, own))
+
+    async def within() -> Any:
+        try:
+            return await callback(session, **own)
+        finally:
+            await session.close()
+
+    answer = asyncio.run(within()) if inspect.iscoroutinefunction(callback) else callback(session, **own)
+    session.failures.end()
+    return answer
+
+
+class CommandGroup(click.Group):
+    """A click group that imports `entries` lazily. With a callback, it is also a command itself (`create -f`)."""
+
+    def __init__(
+        self,
+        name: str,
+        *,
+        entries: Mapping[str, CommandEntry] | None = None,
+        shows_connection: bool = False,
+        **more: Any,
+    ) -> None:
+        more.setdefault("context_settings", {"help_option_names": ["-h", "--help"]})
+        super().__init__(name, **more)
+        self._entries = dict(entries or {})
+        self._alone, self.callback = self.callback, None  # click would call it before each subcommand, too
+        self.params = [*self.params, *connection_options(hidden=not shows_connection)]
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        words = normalize_arguments(args, self.params)
+        super().parse_args(ctx, words.copy())
+        if self._alone and ctx._protected_args:  # in `create --dry-run=client job`, the flag is that of `job`
+            ctx.args[:0] = words[: -len(ctx.args) - 1]
+        return ctx.args
+
+    def invoke(self, ctx: click.Context) -> Any:
+        return call(self._alone, ctx) if self._alone and not ctx._protected_args else super().invoke(ctx)
+
+    def list_commands(self, ctx: click.Context) -> list[str]:
+        return [*self._entries, *super().list_commands(ctx)]
+
+    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
+        if cmd_name in self._entries:
+            return self._entries[cmd_name].load()
+        return super().get_command(ctx, cmd_name)
+
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        if self.get_command(ctx, args[0]) is None and not args[0].startswith("-"):
+            near = difflib.get_close_matches(args[0], self.list_commands(ctx), n=3, cutoff=0.5)
+            hint = "\n\nDid you mean this?\n" + "".join(f"\t{name}\n" for name in near) if near else ""
+            raise click.UsageError(f'unknown command "{args[0]}" for "{ctx.command_path}"{hint}', ctx)
+        return super().resolve_command(ctx, args)
+
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        sections: dict[str, list[tuple[str, str]]] = {}
+        for name, entry in self._entries.items():
+            sections.setdefault(entry.section, []).append((name, entry.help))
+        for name, command in self.commands.items():
+            sections.setdefault("Commands", []).append((name, command.get_short_help_str(100)))
+        for section, rows in sections.items():
+            with formatter.section(section):
+                formatter.write_dl(rows)

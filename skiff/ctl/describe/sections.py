@@ -1,0 +1,141 @@
+"""Parts that all descriptions share: maps, names, ages, events, conditions."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from email.utils import format_datetime
+from typing import Any
+
+from apimachinery import Obj, timestamps
+from apimachinery.quantity import Quantity
+from kinds.parts import ages
+from skiff.ctl.owners import controller_of
+
+NONE = "<none>"
+_HIDDEN = frozenset({"kubectl.kubernetes.io/last-applied-configuration"})
+_LONG = 140
+
+
+@dataclass
+class RelatedObjects:
+    """The related objects, at the time `now`; lists are None if they were not requested or may not be read."""
+
+    now: float = 0.0
+    events: list[Obj] | None = None
+    pods: list[Obj] | None = None
+    replica_sets: list[Obj] | None = None
+    endpoint_slices: list[Obj] | None = None
+    quotas: list[Obj] | None = None
+    limit_ranges: list[Obj] | None = None
+    leases: list[Obj] | None = None
+
+
+def head(obj: dict[str, Any], namespaced: bool = True) -> list[str]:
+    metadata = obj.get("metadata") or {}
+    lines = [f"Name:\t{metadata.get('name', '')}"]
+    if namespaced:
+        lines.append(f"Namespace:\t{metadata.get('namespace', '')}")
+    return lines + pairs("Labels:", metadata.get("labels")) + notes(metadata)
+
+
+def notes(metadata: Mapping[str, Any]) -> list[str]:
+    found = {key: value for key, value in (metadata.get("annotations") or {}).items() if key not in _HIDDEN}
+    lines = {key: value.replace("\n", " ").rstrip() for key, value in found.items()}
+    short = {key: text if len(text) <= _LONG else text[: _LONG - 3] + "..." for key, text in lines.items()}
+    return pairs("Annotations:", short, ": ")
+
+
+def pairs(title: str, found: Mapping[str, Any] | None, between: str = "=", indent: str = "") -> list[str]:
+    return column(title, [f"{key}{between}{value}" for key, value in sorted((found or {}).items())], indent)
+
+
+def column(title: str, texts: Sequence[str], indent: str = "") -> list[str]:
+    """Formats a titled list: the first value on the title's line, the rest below it."""
+    first, *others = texts or (NONE,)
+    return [f"{indent}{title}\t{first}", *(f"{indent}\t{text}" for text in others)]
+
+
+def time(text: Any) -> str:
+    """Formats an API timestamp like `Mon, 02 Jan 2006 15:04:05 +0000`."""
+    if not text:
+        return "<unset>"
+    moment = datetime.fromtimestamp(timestamps.parse(str(text)), UTC)
+    return format_datetime(moment.replace(microsecond=0))
+
+
+def words(found: Iterable[Any] | None) -> str:
+    return ", ".join(str(one) for one in found or ()) or NONE
+
+
+def fields(obj: Mapping[str, Any], titles: Mapping[str, str], indent: str = "") -> list[str]:
+    """A line for each of these fields that is set."""
+    found = ((title, obj.get(key)) for key, title in titles.items())
+    return [f"{indent}{title}:\t{','.join(v) if isinstance(v, list) else v}" for title, v in found if v]
+
+
+def title_of(key: str) -> str:
+    """`storageClassName` -> `Storage Class Name`; names with dots or dashes stay unchanged."""
+    if not key.isalnum():
+        return key
+    spaced = "".join(f" {c}" if c.isupper() and i and not key[i - 1].isupper() else c for i, c in enumerate(key))
+    title = spaced[:1].upper() + spaced[1:]
+    return {"Uid": "UID", "Api Version": "API Version", "Os Image": "OS Image"}.get(title, title)
+
+
+def owner(obj: Obj) -> list[str]:
+    return [f"Controlled By:\t{one['kind']}/{one['name']}"] if (one := controller_of(obj)) else []
+
+
+def amounts(title: str, found: Mapping[str, Any] | None, indent: str) -> list[str]:
+    if not found:
+        return []
+    return [f"{indent}{title}:", *(f"{indent}  {key}:\t{Quantity.parse(str(found[key]))}" for key in sorted(found))]
+
+
+def events(found: Sequence[dict[str, Any]] | None, now: float) -> list[str]:
+    """A table of the events; empty if they could not be read."""
+    if found is None:
+        return []
+    if not found:
+        return [f"Events:\t{NONE}"]
+    lines = ["Events:", "  Type\tReason\tAge\tFrom\tMessage", "  ----\t------\t----\t----\t-------"]
+    for event in sorted(found, key=last_seen):
+        age = event_age(event, now)
+        origin = (event.get("source") or {}).get("component") or event.get("reportingComponent") or ""
+        part = (event.get("involvedObject") or {}).get("fieldPath")
+        message = f"{part}: " * bool(part) + str(event.get("message") or "").strip()
+        lines.append(f"  {event.get('type', '')}\t{event.get('reason', '')}\t{age}\t{origin}\t{message}")
+    return lines
+
+
+def last_seen(event: Mapping[str, Any]) -> float:
+    """When an event occurred last, from whichever field contains it."""
+    series = event.get("series") or {}
+    for text in (series.get("lastObservedTime"), event.get("lastTimestamp"), event.get("eventTime")):
+        if text:
+            return timestamps.parse_or(text, 0.0)
+    return timestamps.parse_or((event.get("metadata") or {}).get("creationTimestamp"), 0.0)
+
+
+def event_age(event: Mapping[str, Any], now: float) -> str:
+    count = (event.get("series") or {}).get("count") or event.get("count") or 1
+    last = ages.human(now - last_seen(event))
+    first = event.get("firstTimestamp") or event.get("eventTime")
+    if count > 1 and first:
+        return f"{last} (x{count} over {ages.since(first, now)})"
+    return last
+
+
+def conditions(found: Sequence[Mapping[str, Any]] | None, fields: Sequence[str] = ("Status", "Reason")) -> list[str]:
+    """A small table, one line for each condition."""
+    if not found:
+        return []
+    heads = ["Type", *fields]
+    lines = ["Conditions:", "  " + "\t".join(heads), "  " + "\t".join("-" * len(one) for one in heads)]
+    for one in found:
+        cells = [str(one.get("type", ""))]
+        for name in fields:
+            value = one.get(name[0].lower() + name[1:])
+            cells.append(time(value) if name.endswith("Time") else str(value or ""))
+        lines.append("  " + "\t".join(cells))
+    return lines

@@ -1,0 +1,142 @@
+"""Past states: which revision a time means, and all versions of one object that the store still has.
+
+The server lists any state since the last compaction, with the user's ordinary rights. `/revisions` tells which revision
+belongs to which time; only skiff's apiserver has it, but revisions themselves work with every server.
+"""
+
+import contextlib
+import itertools
+import json
+import re
+from bisect import bisect_right
+from collections.abc import AsyncIterator
+from datetime import UTC, datetime
+
+from apimachinery import Obj, timestamps
+from apimachinery.errors import StatusError
+from skiff.ctl.failures import CommandError
+from skiff.ctl.session import Session, seconds
+from skiff.ctl.targets import ObjectTarget, items_of
+
+#: Seconds since 1970, and the newest revision then; oldest first.
+RevisionTimes = list[tuple[float, int]]
+
+
+async def revision_times(session: Session) -> RevisionTimes:
+    try:
+        response = await session.client.get("/revisions")
+    except StatusError as error:
+        if error.code not in (403, 404):
+            raise
+        raise CommandError("this server does not say which revision belongs to a time: give --at a revision") from None
+    return [(float(time), int(revision)) for time, revision in response["marks"]]
+
+
+async def revision_at(session: Session, text: str) -> str:
+    """The revision that `-5m`, `14:05`, `2026-01-31T14:05:00Z` or a revision itself means. Raises CommandError."""
+    if text.isdigit():
+        return text
+    wanted = time_of(text, session.now())
+    known = await revision_times(session)
+    place = bisect_right([time for time, _ in known], wanted) - 1
+    if place < 0:
+        begin = timestamps.format(known[0][0])
+        raise CommandError(f"the store's history begins at {begin}: `skiff up --history` keeps more")
+    return str(known[place][1])
+
+
+async def time_at(session: Session, revision: str) -> float:
+    """About when a revision was the newest; now if this user may not know."""
+    try:
+        known = await revision_times(session)
+    except CommandError:
+        return session.now()
+    return next((time for time, newest in known if newest >= int(revision)), session.now())
+
+
+def time_of(text: str, now: float) -> float:
+    """Parses an --at value into Unix time. A time without a date is its latest occurrence in the local time zone."""
+    if re.fullmatch(r"\d\d:\d\d(:\d\d)?", text):
+        today = datetime.fromtimestamp(now).astimezone()
+        hours, minutes, *rest = map(int, text.split(":"))
+        found = today.replace(hour=hours, minute=minutes, second=rest[0] if rest else 0, microsecond=0).timestamp()
+        return found if found <= now else found - 86_400
+    if re.match(r"\d{4}-", text):
+        try:
+            found_date = datetime.fromisoformat(text)
+        except ValueError:
+            raise CommandError(f"--at: {text!r} is no time: write it like 2026-01-31T14:05:00Z") from None
+        return (found_date if found_date.tzinfo else found_date.replace(tzinfo=UTC)).timestamp()
+    return now - abs(seconds(text))
+
+
+def exact_revision_params(revision: str) -> dict[str, str]:
+    """Returns the query parameters that list at exactly this resourceVersion."""
+    return {"resourceVersion": revision, "resourceVersionMatch": "Exact"} if revision else {}
+
+
+async def version_at(session: Session, target: ObjectTarget, revision: str) -> Obj | None:
+    """The object as it was, None if there was none. Raises StatusError 410 for a revision that is not kept any more."""
+    params = {"fieldSelector": f"metadata.name={target.name}", **exact_revision_params(revision)}
+    return next(iter(items_of(await session.client.get(target.path.rpartition("/")[0], params), target.type)), None)
+
+
+async def changes(session: Session, target: ObjectTarget) -> AsyncIterator[tuple[str, Obj, Obj | None]]:
+    """Yields an object's history, newest first, as (ADDED, MODIFIED or DELETED, object after, object before). The last
+    event type is "" if earlier versions were compacted.
+    """
+    present = await version_at(session, target, "")
+    known = await _remembered(session, target, present)
+    if not known:
+        known = [("MODIFIED", present)] if present else await _deletion(session, target)
+    for (kind, new), (_, before) in itertools.pairwise(reversed(known)):
+        yield kind, new, before
+    for kind, new in known[:1]:
+        while kind != "ADDED":
+            try:
+                old = await version_at(session, target, str(int(new["metadata"]["resourceVersion"]) - 1))
+            except StatusError as error:
+                if error.code != 410:
+                    raise
+                yield "", new, None
+                return
+            if old is None:
+                break
+            yield kind, new, old
+            kind, new = "MODIFIED", old
+        yield "ADDED", new, None
+
+
+async def _remembered(
+    session: Session, target: ObjectTarget, present: Obj | None, since: str = "1"
+) -> list[tuple[str, Obj]]:
+    """The latest changes, the oldest first, from the server's memory: also of objects that were soon deleted."""
+    query = {"fieldSelector": f"metadata.name={target.name}", "resourceVersion": since, "timeoutSeconds": "1"}
+    found: list[tuple[str, Obj]] = []
+    with contextlib.suppress(StatusError):  # some may list objects, but not watch them
+        async for event in session.client.watch(target.path.rpartition("/")[0], query):
+            obj = json.loads(event.object)
+            if event.type == "ERROR":  # `too old resource version: 1 (250)` says from where on it remembers
+                first = re.search(r"\((\d+)\)$", obj["message"])
+                return await _remembered(session, target, present, first[1]) if first and first[1] != since else []
+            found.append((event.type, obj))
+            if present and obj["metadata"]["resourceVersion"] == present["metadata"]["resourceVersion"]:
+                break
+    return found
+
+
+async def _deletion(session: Session, target: ObjectTarget) -> list[tuple[str, Obj]]:
+    """That of an object that is gone for longer; empty if it never was there at a mark."""
+    gone = 0
+    for _, there in reversed(await revision_times(session)):
+        found = await version_at(session, target, str(there))
+        while found and gone - there > 1:  # marks are ten seconds apart
+            middle = (gone + there) // 2
+            if later := await version_at(session, target, str(middle)):
+                found, there = later, middle
+            else:
+                gone = middle
+        if found:
+            return [("DELETED", {**found, "metadata": {**found["metadata"], "resourceVersion": str(gone)}})]
+        gone = there
+    return []

@@ -1,0 +1,168 @@
+"""Runs a lesson in a cluster: sets up a dedicated namespace, runs commands in it, and cleans up."""
+
+import asyncio
+import atexit
+import copy
+import json
+import subprocess
+import sys
+import tempfile
+import time
+from os import environ, pathsep
+from pathlib import Path
+from typing import Any
+
+import click
+
+from apimachinery.errors import StatusError
+from kubeclient import exec_credentials
+from kubeclient.kubeconfig import KubeConfig
+from kubeclient.objects import ObjectClient, ObjectRefused
+from skiff.learn.lesson import InvalidLessonError, Lesson
+from skiff.testing.cluster import Cluster, ClusterError, Obj
+
+#: Makes the ServiceAccount of strangers, with the rights of a namespace's administrator.
+UNTRUSTED_LESSON_RBAC = Path(__file__).with_name("stranger.yaml")
+REMOVAL_SECONDS = 120
+#: What a cluster with containers needs before a rehearsal looks at it.
+SETTLE_SECONDS = 5
+
+
+class LessonError(ClusterError, ValueError):
+    """A cluster request failed during a lesson; skiffctl prints the message."""
+
+
+class KubeconfigCluster(Cluster):
+    """A cluster accessed by kubeconfig, with the `skiff.testing` methods that work against any apiserver."""
+
+    def __init__(self, kubeconfig: Obj, namespace: str) -> None:
+        """The namespace becomes that of the kubeconfig's current context, too."""
+        config = KubeConfig.of(kubeconfig, Path("kubeconfig"), ask=exec_credentials.run_exec_plugin)
+        self.document = copy.deepcopy(kubeconfig)
+        self.context(self.document)["namespace"] = self.namespace = namespace
+        self._checks = []
+        self._runner = asyncio.Runner()
+        self._client = exec_credentials.ExecAuthClient(config, "skiffctl-learn")
+        self._objects = ObjectClient(self._client, "skiffctl-learn")
+        atexit.register(self.close)
+
+    def close(self) -> None:
+        """Closes the connections; the cluster keeps running."""
+        self._runner.run(self._client.close())
+        self._runner.close()
+
+    @staticmethod
+    def context(kubeconfig: Obj) -> Obj:
+        """Returns the kubeconfig's current context."""
+        chosen = (one["context"] for one in kubeconfig["contexts"] if one["name"] == kubeconfig["current-context"])
+        return next(chosen)
+
+    def _call(self, method: str, /, **arguments: Any) -> Any:
+        call = getattr(self._objects, method, None)
+        if call is None:
+            raise LessonError(f"{method}: only the clusters of tests can do this")
+        try:
+            return self._runner.run(call(**arguments))
+        except StatusError as error:
+            raise LessonError(error.message, error.reason, error.code) from None
+        except (ObjectRefused, TimeoutError) as error:
+            raise LessonError(str(error) or type(error).__name__) from None
+
+    def limited(self) -> "KubeconfigCluster":
+        """Returns a client with a one-hour token of the ServiceAccount for untrusted lessons."""
+        path = f"/api/v1/namespaces/{self.namespace}/serviceaccounts/stranger/token"
+        made = self._runner.run(self._client.create(path, {"spec": {"expirationSeconds": 3600}}))
+        users = [{"name": "stranger", "user": {"token": made["status"]["token"]}}]
+        kubeconfig = {**copy.deepcopy(self.document), "users": users}
+        self.context(kubeconfig)["user"] = "stranger"
+        return KubeconfigCluster(kubeconfig, self.namespace)
+
+
+class LessonEnvironment:
+    """A lesson's namespace and credentials. An untrusted lesson has permissions only in that namespace."""
+
+    def __init__(self, lesson: Lesson, kubeconfig: Obj, is_trusted: bool) -> None:
+        self.lesson = lesson
+        self.namespace = f"learn-{lesson.folder.name}"
+        #: With the learner's rights.
+        self.own = KubeconfigCluster(kubeconfig, self.namespace)
+        self._is_trusted = is_trusted
+
+    @property
+    def cluster(self) -> KubeconfigCluster:
+        """The client that the lesson may use. An untrusted lesson gets a new token each time, since deleting the
+        namespace invalidates it.
+        """
+        return self.own if self._is_trusted else self.own.limited()
+
+    def make_namespace(self) -> None:
+        # Pods that this level refuses could take over their node, and so the cluster.
+        labels = {} if self._is_trusted else {"pod-security.kubernetes.io/enforce": "baseline"}
+        metadata = {"name": self.namespace, "labels": labels}
+        self.own.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata})
+
+    def open(self) -> None:
+        """Creates the namespace and runs the lesson's setup."""
+        self.make_namespace()
+        if not self._is_trusted:
+            self.own.apply(UNTRUSTED_LESSON_RBAC)
+        if (objects := self.lesson.folder / "scene.yaml").exists():
+            self.cluster.apply(objects)
+        if (commands := self.lesson.folder / "scene.sh").exists():
+            self.play(commands.read_text())
+
+    def play(self, commands: str) -> None:
+        """Runs commands as somebody types them in the namespace. Without kubectl, skiffctl takes its place."""
+        with tempfile.TemporaryDirectory() as name:
+            directory = Path(name)
+            (directory / "kubeconfig").write_text(json.dumps(self.cluster.document))
+            (directory / "kubectl").write_text(f'#!/bin/sh\nexec {sys.executable} -P -m skiff.ctl "$@"\n')
+            (directory / "kubectl").chmod(0o700)
+            path = pathsep.join((environ["PATH"], name, str(Path(sys.executable).parent)))  # the last one has `skiff`
+            found = {"KUBECONFIG": f"{directory}/kubeconfig", "PATH": path}
+            command = ["sh", "-ec", commands]
+            done = subprocess.run(command, cwd=directory, env={**environ, **found}, capture_output=True, text=True)
+        if done.returncode:
+            raise InvalidLessonError(
+                f"{self.namespace}: a command has failed: {done.stderr.strip() or done.stdout.strip()}"
+            )
+
+    def close(self, is_rehearsal: bool = False) -> None:
+        """Runs the lesson's cleanup commands, deletes its namespace, and waits until it is gone."""
+        there = self.own.get(namespace := f"namespace/{self.namespace}")
+        # A stranger's rights have gone with the namespace.
+        if (there or self._is_trusted) and (commands := self.lesson.commands("Tidy up")):
+            try:
+                self.play(commands)
+            except InvalidLessonError as error:  # a learner who lacks a right for it must still get out of the lesson
+                if is_rehearsal:
+                    raise
+                click.echo(f"Warning: something may be left of {error}", err=True)
+        if there:
+            self.own.delete(namespace)
+            self.own.wait(namespace, "deleted", REMOVAL_SECONDS)
+
+    def rehearse(self, tested: Cluster | None) -> None:
+        """Tests a lesson. Raises `InvalidLessonError` if its check passes right after setup, or fails after the
+        solution.
+
+        `tested` is the test cluster, if any, whose clock can be advanced.
+        """
+
+        def rest(seconds: int) -> None:
+            if tested is None:
+                time.sleep(seconds + SETTLE_SECONDS)
+            else:
+                tested.settle()
+                tested.advance(seconds=seconds)
+
+        self.open()
+        rest(0)
+        if not self.lesson.judge(self.cluster)[1]:
+            raise InvalidLessonError(f"{self.namespace}: the check is content before anybody has done anything")
+        self.play(self.lesson.commands("Solution"))
+        for seconds in (0, 20, 100):  # the last one for back-offs, and what controllers do every minute
+            rest(seconds)
+            if not (missing := self.lesson.judge(self.cluster)[1]):
+                return self.close(is_rehearsal=True)
+        raise InvalidLessonError(f"{self.namespace}: the check does not accept the solution: {missing[0]}")

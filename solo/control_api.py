@@ -1,0 +1,185 @@
+"""The control API behind `skiff.testing`: object access, the clock, simulated nodes, faults and failure reports."""
+
+import asyncio
+import logging
+from collections import Counter, deque
+from dataclasses import astuple
+from pathlib import Path
+from typing import Any
+
+from apimachinery import Obj
+from apimachinery.quantity import Quantity
+from apimachinery.selectors import parse_labels
+from apiserver.request import traffic
+from component_base.logs import TextFormatter
+from component_base.rng import seeded
+from kubeclient.objects import ObjectClient, ObjectRefused
+from kubeclient.rest import RestClient
+from solo import pod_behavior
+from solo.clock import ClusterClock
+from solo.fake_nodes import HEARTBEAT_SECONDS, FakeNodes
+from solo.fault_injection import READS, WRITES, Fault, FaultInjector
+from solo.memory_transport import cluster_loop
+
+OWNER = "skiff-testing"
+#: `advance` moves the clock to the next deadline (a CronJob's next run, the end of a back-off). In between it moves in
+#: steps, so that periodic checks run. The steps grow with the elapsed time.
+STEP_SECONDS, STEP_PART, SHORTEST_STEP_SECONDS = 1.0, 0.05, 0.1
+REPORTED_EVENTS = 40
+#: An operator is idle if it sends no request this long after the last event or response; kopf waits 0.1 s for more.
+QUIET_SECONDS = 0.3
+#: If `settle` times out, it samples requests this long to name the busy clients.
+TRAFFIC_SAMPLE_SECONDS = 1.0
+
+
+class RecentLog(logging.Handler):
+    """A log handler that buffers the latest warnings and errors of all components."""
+
+    def __init__(self) -> None:
+        super().__init__(logging.WARNING)
+        self.setFormatter(TextFormatter())
+        self.lines: deque[str] = deque(maxlen=50)
+
+    def emit(self, record: logging.LogRecord) -> None:
+        self.lines.append(self.format(record))
+
+
+class ControlApi(ObjectClient):
+    """The control API of a test cluster. `skiff.testing` calls its methods by name, with JSON arguments and results."""
+
+    def __init__(
+        self,
+        client: RestClient,
+        clock: ClusterClock,
+        players: FakeNodes,
+        door: FaultInjector,
+        log: RecentLog,
+        folder: Path,
+    ) -> None:
+        """`folder` has a certificate and key for the metrics API, which starts when a test says what pods use."""
+        super().__init__(client, OWNER)
+        self._clock = clock
+        self._players = players
+        self._door = door
+        self._chaos: list[int] = []
+        self._log = log
+        self._folder = folder
+        self._has_metrics = False
+
+    # Time and nodes
+
+    async def advance(self, seconds: float) -> None:
+        """Advances the cluster's clock in steps, and lets the components finish all due work after each step."""
+        loop = cluster_loop()
+        passed = 0.0
+        await loop.rest()
+        while passed < seconds:
+            longest = max(STEP_SECONDS, passed * STEP_PART)
+            step = min(seconds - passed, longest, max(self._clock.seconds_to_next_deadline(), SHORTEST_STEP_SECONDS))
+            passed += step
+            self._clock.shift(step)
+            if step > HEARTBEAT_SECONDS / 2 or not step < passed < seconds:  # short steps in between have regular beats
+                await self._players.beat()  # first, otherwise the nodes would count as silent
+            await loop.rest()
+            self._clock.ring()
+            await loop.rest()
+
+    async def settle(self, seconds: float) -> None:
+        """Waits until the components are idle and external clients have stopped sending requests."""
+        loop = cluster_loop()
+        try:
+            async with asyncio.timeout(seconds):
+                await loop.rest()
+                while (left := self._door.heard_at + QUIET_SECONDS - loop.time()) > 0:
+                    await asyncio.sleep(left)
+                    await loop.rest()
+        except TimeoutError:
+            raise ObjectRefused(f"the cluster is not at rest after {seconds:g} s; {await self._busy()}") from None
+
+    async def _busy(self) -> str:
+        before = await self._client.get(traffic.PATH)  # makes the apiserver record requests
+        await asyncio.sleep(TRAFFIC_SAMPLE_SECONDS)
+        notes = (await self._client.get(traffic.PATH, {"after": str(before["number"])}))["notes"]
+        counts = Counter(f"{user} ({agent}): {verb} {what}" for _, _, user, agent, verb, what, *_ in notes)
+        summary = "; ".join(f"{who}, {count} times" for who, count in counts.most_common(5))
+        return f"requests in {TRAFFIC_SAMPLE_SECONDS:g} s: {summary or 'none'}"
+
+    async def add_nodes(self, names: list[str], capacity: dict[str, str], labels: dict[str, str]) -> None:
+        await self._players.add(names, capacity, labels)
+
+    async def silence_node(self, name: str, is_silent: bool) -> None:
+        self._players.silence(name, is_silent)
+
+    async def play(self, labels: str, script: Obj) -> None:
+        """Sets the simulated behaviour of the pods that match a label selector.
+
+        `script` maps field names of `Script` to values; quantities are strings.
+        """
+        try:
+            pods = parse_labels(labels)
+        except ValueError as error:
+            raise ObjectRefused(f"{labels!r} selects no pods: {error}") from None
+        if script.get("fate", "") not in ("", *pod_behavior.POD_STATES):
+            raise ObjectRefused(f"fate: {script['fate']!r} is none of {', '.join(pod_behavior.POD_STATES)}")
+        if "ports" in script:
+            script["ports"] = {int(port): answer for port, answer in script["ports"].items()}
+        used = script.keys() & {"cpu", "memory"}
+        for name in used:
+            try:
+                script[name] = Quantity.parse(script[name])
+            except ValueError as error:
+                raise ObjectRefused(f"{name}: {script[name]!r}: {error}") from None
+        self._players.follow(pod_behavior.BehaviorRule(pods, script))
+        if used and not self._has_metrics:
+            from solo import resource_metrics  # few tests need it
+
+            self._has_metrics = True
+            await resource_metrics.serve(self._players, self._client, self._clock, self._folder)
+
+    # Clients from outside
+
+    async def requests(self) -> list[tuple[Any, ...]]:
+        """Returns the requests of external clients recorded since the last call."""
+        recorded = [astuple(request) for request in self._door.requests]
+        self._door.requests.clear()
+        return recorded
+
+    async def refuse(self, trouble: Obj) -> None:
+        """Starts injecting a fault into API requests. The argument maps field names of `Fault` to values."""
+        verbs = ("", "write", *READS, *WRITES)
+        if trouble["verb"] not in verbs:
+            raise ObjectRefused(f"verb: {trouble['verb']!r} is none of {', '.join(verbs[1:])}")
+        if trouble["resource"]:
+            name, slash, subresource = trouble["resource"].partition("/")
+            trouble["resource"] = (await self._named(name)).group_resource + slash + subresource
+        self._door.begin(Fault(**trouble))
+
+    async def accept(self, number: int) -> None:
+        """Removes the injected fault with this number."""
+        self._door.troubles = [one for one in self._door.troubles if one.number != number]
+
+    async def kill(self, what: str) -> None:
+        """Simulates an apiserver crash by dropping all external connections."""
+        if what != "apiserver":
+            raise ObjectRefused(f"{what!r} cannot be killed, only 'apiserver'; for nodes, there is silence('node-1')")
+        self._door.break_connections()
+
+    async def chaos(self, seed: int | None) -> None:
+        """Starts random fault injection, or stops it if `seed` is None."""
+        self._door.dice = None if seed is None else seeded(seed)
+        self._chaos += [] if seed is None else [seed]
+
+    # After a failure
+
+    async def report(self) -> str:
+        """Returns recent Events and log lines for a failed test, newest last."""
+        events = (await self._client.get("/api/v1/events")).get("items") or []
+        events.sort(key=lambda event: event.get("lastTimestamp") or event["metadata"]["creationTimestamp"])
+        lines = []
+        for one in events[-REPORTED_EVENTS:]:
+            about = one.get("involvedObject") or {}
+            where = "/".join(filter(None, (about.get("namespace"), about.get("name"))))
+            lines.append(f"  {one.get('type')} {one.get('reason')} {about.get('kind')} {where}: {one.get('message')}")
+        chaos = [f"Repeat the chaos with cluster.chaos(seed={seed})" for seed in self._chaos]
+        warnings = self._log.lines or ["  none"]
+        return "\n".join([*chaos, "Events:", *(lines or ["  none"]), "Warnings of the services:", *warnings])

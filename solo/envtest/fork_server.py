@@ -1,0 +1,54 @@
+"""The fork server for envtest clusters: every cluster after the first starts with all modules imported.
+
+It holds no ports, files or output streams of the tests, and exits some seconds after the last fork.
+"""
+
+import importlib
+import os
+import signal
+import socket
+import sys
+from pathlib import Path
+from typing import NoReturn
+
+from solo.__main__ import speed_up_imports
+from solo.envtest.program import peer
+
+#: The first test needs the processor more than this process does.
+IMPORT_AFTER, STAY_SECONDS = 1.0, 15.0
+
+
+def serve(number: int) -> NoReturn:
+    """Forks a cluster for each connection to the listening socket `number`."""
+    os.setsid()
+    os.chdir("/")
+    nowhere = os.open(os.devnull, os.O_RDWR)
+    for output in range(3):
+        os.dup2(nowhere, output)
+    os.closerange(3, number)
+    os.closerange(number + 1, 1 << 20)
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel removes clusters that have ended
+    import_cache = speed_up_imports()
+    from solo.envtest import process
+
+    listener = socket.socket(fileno=number)
+    listener.settimeout(IMPORT_AFTER)
+    while True:
+        try:
+            program, _ = listener.accept()
+        except TimeoutError:
+            if "solo.envtest.cluster" in sys.modules:
+                os._exit(0)
+            importlib.import_module("solo.envtest.cluster")
+            listener.settimeout(STAY_SECONDS)
+            continue
+        pid, user = peer(program)
+        if user == os.geteuid() and os.fork() == 0:
+            listener.close()
+            signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+            os.chdir(f"/proc/{pid}/cwd")
+            variables = Path(f"/proc/{pid}/environ").read_bytes().split(b"\0")
+            os.environb.clear()
+            os.environb.update(dict(item.split(b"=", 1) for item in variables if b"=" in item))
+            process.run(program, import_cache)
+        program.close()

@@ -1,0 +1,130 @@
+"""The kubelet API of simulated nodes: `kubectl logs`, `exec` and `port-forward` return what the test configured.
+
+All nodes share one HTTPS port, which is opened when the apiserver first connects to one of them.
+"""
+
+import asyncio
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+from urllib.parse import parse_qs
+
+from component_base.clock import Clock
+from component_base.tasks import first_of
+from cri_shim.streaming.channels import CommandChannels, RequestedStreams
+from cri_shim.streaming.server import StreamingServer, StreamRequest
+from kubelet.server.logs import KubeletError, LineFilter, log_options
+from kubelet.server.streams import join
+from serving import health
+from serving.http_server import HttpsServer
+from solo import pod_behavior
+from solo.fake_nodes import FakeNodes
+from solo.own_process import own_process_only
+from solo.pod_ports import ADDRESS, PodPorts
+
+COMMAND_NOT_FOUND = 127
+
+
+class FakeKubeletApi:
+    """The fake kubelet API: an ASGI application, and a backend for the streaming server that the CRI shim also uses."""
+
+    def __init__(self, players: FakeNodes, ports: PodPorts, clock: Clock) -> None:
+        self._players = players
+        self._ports = ports
+        self._clock = clock
+        self._streaming = StreamingServer(self, clock)
+
+    async def start(self, folder: Path) -> int:
+        """Starts the HTTPS server and returns its port. `folder` holds the serving certificate and key."""
+        await self._streaming.start(ADDRESS, 0)
+        server = HttpsServer(
+            own_process_only(self), ADDRESS, 0, folder / "server.crt", folder / "server.key", clock=self._clock
+        )
+        await server.start()
+        return server.port
+
+    async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
+        query = parse_qs(scope["query_string"].decode("latin-1"))
+        try:
+            match scope["path"].split("/")[1:]:
+                case ["containerLogs", namespace, name, container]:
+                    await self._send_log(self._find(namespace, name, container), query, send)
+                case [("exec" | "attach") as kind, namespace, name, container]:
+                    self._find(namespace, name, container)
+                    await self._join(scope, kind, f"{namespace}/{name}", query)
+                case ["portForward", namespace, name]:
+                    self._find(namespace, name, "")
+                    await self._join(scope, "portforward", f"{namespace}/{name}", query)
+                case _:
+                    raise KubeletError(501, "played nodes only answer logs, exec, attach and port-forward")
+        except KubeletError as error:
+            await health.send_response(send, error.code, error.text)
+
+    def _find(self, namespace: str, name: str, container: str) -> pod_behavior.Pod:
+        pod = self._players.pod(namespace, name)
+        if pod is None:
+            raise KubeletError(404, f'pod "{name}_{namespace}" does not exist')
+        if pod.status.phase in ("", "Pending"):
+            raise KubeletError(400, f'container "{container}" in pod "{name}" is waiting to start: ContainerCreating')
+        return pod
+
+    # Logs
+
+    async def _send_log(self, pod: pod_behavior.Pod, query: Mapping[str, list[str]], send: Any) -> None:
+        if "previous" in query and not self._players.has_restarted(pod):
+            raise KubeletError(400, f'previous terminated container in pod "{pod.metadata.name}" not found')
+        await send({"type": "http.response.start", "status": 200, "headers": [(b"content-type", b"text/plain")]})
+        await send({"type": "http.response.body", "body": self._log(pod, query), "more_body": True})
+        if "follow" in query:
+            await self._players.ended(pod)
+        await send({"type": "http.response.body", "body": b""})
+
+    def _log(self, pod: pod_behavior.Pod, query: Mapping[str, list[str]]) -> bytes:
+        """All lines have the time at which the pod has started."""
+        lines = self._players.script(pod).logs.splitlines()
+        options = log_options({name: values[0] for name, values in query.items()}, self._clock.now())
+        if options.tail is not None:
+            lines = lines[max(0, len(lines) - options.tail) :]
+        chosen = LineFilter(options)
+        return b"".join(chosen.convert(f"{pod.status.startTime} stdout F {line}".encode()) for line in lines)
+
+    # Commands
+
+    async def _join(self, scope: Any, kind: str, pod: str, query: Mapping[str, list[str]]) -> None:
+        upgrade = scope.get("extensions", {}).get("skiff.upgrade")
+        if upgrade is None:
+            raise KubeletError(400, "Upgrade request required")
+        is_terminal = "tty" in query
+        wanted = RequestedStreams(
+            "input" in query, "output" in query, "error" in query and not is_terminal, is_terminal
+        )
+        ports = [int(port) for text in query.get("port", ()) for port in text.split(",")]
+        url = self._streaming.issue(kind, pod, wanted, query.get("command", ()), ports)
+        await join(upgrade, scope["method"], url, scope["headers"])
+
+    async def exec(self, ticket: StreamRequest, channels: CommandChannels) -> int:
+        pod = self._players.pod(*ticket.target.split("/"))
+        result = self._players.script(pod).answer(ticket.command) if pod is not None else None
+        if isinstance(result, int):
+            return result
+        write, text = channels.stdout, result
+        if text is None:
+            write = channels.stderr or write
+            text = f"{ticket.command[0]}: this node is played, and has no answer to this\n"
+        if write is not None:
+            await write(text.encode())
+        return COMMAND_NOT_FOUND if result is None else 0
+
+    async def attach(self, ticket: StreamRequest, channels: CommandChannels) -> int:
+        """Shows the log until the client leaves or the pod ends."""
+        pod = self._players.pod(*ticket.target.split("/"))
+        if pod is None:
+            return 0
+        if channels.stdout is not None:
+            await channels.stdout(self._log(pod, {}))
+        await first_of(channels.disconnected.wait(), self._players.ended(pod))
+        return 0
+
+    async def connect(self, sandbox_id: str, port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        pod = self._players.pod(*sandbox_id.split("/"))
+        return await asyncio.open_connection(ADDRESS, await self._ports.of(pod, port))

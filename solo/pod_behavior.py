@@ -1,0 +1,137 @@
+"""The behaviour of pods on simulated nodes, as a test configures it by label selector or annotation. No I/O."""
+
+import ipaddress
+import shlex
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
+from typing import Any
+
+import msgspec
+
+from apimachinery.quantity import ZERO, Quantity
+from apimachinery.selectors import Selector
+from kubeclient.views import Condition, Meta
+
+#: A pod's annotation with one of FATES. Without it, pods of Jobs complete, and all others run.
+STATE_ANNOTATION = "testing.skiff.dev/fate"
+#: An annotation: how many seconds containers run, by the cluster's clock, before they end.
+AFTER = "testing.skiff.dev/after"
+#: Annotations: how many seconds until the pod is ready after each start, and how long its deletion takes.
+READY_AFTER, END_AFTER = "testing.skiff.dev/ready-after", "testing.skiff.dev/end-after"
+#: An annotation: the exit code of the containers when the pod fails.
+EXIT_CODE = "testing.skiff.dev/exit-code"
+#: An annotation: what the containers have printed.
+LOGS = "testing.skiff.dev/logs"
+#: Annotations: quantities that all containers of the pod use together, for `kubectl top` and autoscalers.
+CPU, MEMORY = "testing.skiff.dev/cpu", "testing.skiff.dev/memory"
+#: Each of these annotations sets the field of Script that has its name, unless its value cannot be read.
+_PARSERS: dict[str, Callable[[str], object]] = {AFTER: float, READY_AFTER: float, END_AFTER: float, EXIT_CODE: int}
+_PARSERS |= {STATE_ANNOTATION: str, LOGS: str, CPU: Quantity.parse, MEMORY: Quantity.parse}
+#: These end the whole pod, whatever its restartPolicy says.
+TERMINAL_STATES = ("Completed", "Failed", "Evicted")
+POD_STATES = (*TERMINAL_STATES, "Running", "Pending", "NotReady", "CrashLoopBackOff", "OOMKilled", "ImagePullBackOff")
+#: These fields of a Script change what a pod does that runs already.
+LIFECYCLE_FIELDS = frozenset(("fate", "after", "ready_after", "exit_code"))
+
+
+class Container(msgspec.Struct):
+    name: str
+    image: str = ""
+    restartCount: int = 0
+
+
+class Spec(msgspec.Struct):
+    nodeName: str = ""
+    containers: list[Container] = []
+    initContainers: list[Container] = []
+    restartPolicy: str = "Always"
+    readinessGates: list[dict[str, str]] = []
+    activeDeadlineSeconds: int | None = None
+
+
+class Status(msgspec.Struct):
+    phase: str = ""
+    startTime: str = ""
+    podIP: str = ""
+    conditions: list[Condition] = []
+    containerStatuses: list[Container] = []
+
+
+class Pod(msgspec.Struct):
+    metadata: Meta
+    spec: Spec
+    status: Status = msgspec.field(default_factory=Status)
+
+    @property
+    def closed_gates(self) -> list[str]:
+        """The condition types of the readiness gates that are not True yet."""
+        gates = [one["conditionType"] for one in self.spec.readinessGates]
+        return [gate for gate in gates if not any((c.type, c.status) == (gate, "True") for c in self.status.conditions)]
+
+
+@dataclass(frozen=True, slots=True)
+class PodBehavior:
+    """The simulated behaviour of a pod: state, timing, logs, exec output, ports and resource usage."""
+
+    #: One of FATES.
+    fate: str = "Running"
+    #: Seconds from each start of the containers to their end, and until they are ready.
+    after: float = 0.0
+    ready_after: float = 0.0
+    #: Seconds from the pod's deletion until it is gone.
+    end_after: float = 0.0
+    exit_code: int = 1
+    #: Why the containers cannot start, or are not ready, in the kubelet's words.
+    why: str = ""
+    logs: str = ""
+    #: Command, also as a pattern such as `cat *` -> what it prints, or its exit code.
+    commands: Mapping[str, str | int] = field(default_factory=dict)
+    #: Maps a pod port to the loopback port of its server, or to the body returned for every HTTP request.
+    ports: Mapping[int, int | str] = field(default_factory=dict)
+    cpu: Quantity = ZERO
+    memory: Quantity = ZERO
+
+    @property
+    def ends(self) -> bool:
+        """Whether the containers exit on their own."""
+        return self.fate in TERMINAL_STATES or self.fate in ("CrashLoopBackOff", "OOMKilled")
+
+    def answer(self, command: Sequence[str]) -> str | int | None:
+        """Returns the output or exit code configured for an exec command, or None."""
+        text = shlex.join(command)
+        return next((answer for pattern, answer in self.commands.items() if fnmatchcase(text, pattern)), None)
+
+
+@dataclass(frozen=True, slots=True)
+class BehaviorRule:
+    """Overrides of the simulated behaviour for the pods that match a label selector."""
+
+    pods: Selector
+    #: Fields of Script by name. What is missing stays as earlier rules say.
+    said: Mapping[str, Any]
+
+
+def script(pod: Pod, rules: Sequence[BehaviorRule] = (), known: Mapping[str, Any] | None = None) -> PodBehavior:
+    """Returns a pod's simulated behaviour. Annotations override rules, and later rules override earlier rules.
+
+    `known` holds defaults for fields of `PodBehavior`.
+    """
+    belongs_to_job = any(owner.kind == "Job" for owner in pod.metadata.ownerReferences)
+    fields: dict[str, Any] = {"fate": "Completed" if belongs_to_job else "Running", **(known or {})}
+    for rule in rules:
+        if rule.pods.matches(pod.metadata.labels):
+            # The first pattern that fits a command answers it, so the later rule's patterns come first.
+            commands = {**rule.said.get("commands", {}), **fields.get("commands", {}), **rule.said.get("commands", {})}
+            ports = {**fields.get("ports", {}), **rule.said.get("ports", {})}
+            fields |= {**rule.said, "commands": commands, "ports": ports}
+    for annotation, text in pod.metadata.annotations.items():
+        if parse := _PARSERS.get(annotation):
+            with suppress(ValueError):
+                fields[annotation.partition("/")[2].replace("-", "_")] = parse(text)
+    return PodBehavior(**fields)
+
+
+def address(network: str, number: int) -> str:
+    return str(ipaddress.IPv4Address(network) + number)

@@ -311,7 +311,7 @@ def _retention(values: Values) -> float:
 def _declare_handshakes(flags: FlagSet) -> None:
     flags.choice("tls-min-version", "TLS1.2", ("TLS1.2", "TLS1.3"), "oldest version of TLS that is spoken")
     flags.choice("tls-max-version", "", ("", "TLS1.2", "TLS1.3"), "newest version of TLS that is spoken")
-    about = "suites of TLS 1.2, by Go's names (default: those of OpenSSL)"
+    about = "suites of TLS 1.2, by Go's names (default: ECDHE with AES-GCM or ChaCha20)"
     flags.add(Flag("cipher-suites", (), about, "strings", parse_suites, repeated=True))
 
 

@@ -34,5 +34,5 @@ def completion_command(session: Session, shell: str) -> None:
     made = get_completion_class(shell)
     assert made is not None
     click.echo(
-        made(click.get_current_context().find_root().command, {}, "skiffctl", "_skiff.clusterTL_COMPLETE").source()
+        made(click.get_current_context().find_root().command, {}, "skiffctl", "_SKIFFCTL_COMPLETE").source()
     )

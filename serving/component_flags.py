@@ -27,7 +27,7 @@ def declare(flags: FlagSet, more_switches: str = "", more_texts: str = "") -> No
     flags.integer("v", 0, "verbosity of the log: 4 and more show debugging", 0)
     flags.choice("logging-format", "text", ("text", "json"), "form of log lines")
     flags.choice("tls-min-version", "", tuple(_TLS), "oldest version of TLS that is spoken: 1.2, or 1.3")
-    help_text = "suites of TLS 1.2, by Go's names (default: those of OpenSSL)"
+    help_text = "suites of TLS 1.2, by Go's names (default: ECDHE with AES-GCM or ChaCha20)"
     flags.add(Flag("tls-cipher-suites", (), help_text, "strings", parse_suites, repeated=True))
     help_text = "not supported: OpenSSL takes `Groups` from the file that OPENSSL_CONF names"
     flags.add(Flag("tls-curve-preferences", "", help_text, "ints", _no_curves))

@@ -13,8 +13,8 @@ from kinds.parts.webhooks import client, review_versions
 #: Names that end so belong to objects in files, which the apiserver reads at its start.
 STATIC_MANIFEST_SUFFIX = ".static.k8s.io"
 RESERVED = (
-    f'names ending with "{STATIC_MANIFEST_SUFFIX}" are reserved for static manifest-based configurations and cannot be managed '
-    "via the API"
+    f'names ending with "{STATIC_MANIFEST_SUFFIX}" are reserved for static manifest-based configurations '
+    "and cannot be managed via the API"
 )
 
 

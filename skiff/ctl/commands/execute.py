@@ -102,7 +102,8 @@ async def _connected(
         click.echo("If you don't see a command prompt, try pressing enter.", err=True)
     stream_options = StreamOptions(stdin=stdin, stderr=stderr and not tty, tty=tty)
     metadata = pod["metadata"]
-    path = f"/api/v1/namespaces/{metadata['namespace']}/pods/{metadata['name']}/{kind}?{stream_options.query(container, words)}"
+    query = stream_options.query(container, words)
+    path = f"/api/v1/namespaces/{metadata['namespace']}/pods/{metadata['name']}/{kind}?{query}"
     code, message = await run_remote_stream(session, path, stream_options)
     if message and not quiet:
         click.echo(message if message.startswith("command ") else f"error: {message}", err=True)

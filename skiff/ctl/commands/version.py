@@ -33,6 +33,4 @@ def completion_command(session: Session, shell: str) -> None:
     """Print what completes commands, flags, types and names: source <(skiffctl completion bash)."""
     made = get_completion_class(shell)
     assert made is not None
-    click.echo(
-        made(click.get_current_context().find_root().command, {}, "skiffctl", "_SKIFFCTL_COMPLETE").source()
-    )
+    click.echo(made(click.get_current_context().find_root().command, {}, "skiffctl", "_SKIFFCTL_COMPLETE").source())

@@ -20,7 +20,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from apiserver.storage import cache
+from apiserver.storage import watch_cache
 from bench import soak
 from bench.played import make_namespace
 from component_base.free_memory import empty_caches
@@ -33,7 +33,7 @@ from solo.memory_transport import ClusterLoop
 
 # What has a limit is full from the first round on.
 events.MAX_REMEMBERED = heads.MOST_HEADS = clocks.MOST_LENGTHS = 1
-cache.WINDOW_MINIMUM = 0
+watch_cache.WINDOW_MINIMUM = 0
 
 
 async def main(folder):

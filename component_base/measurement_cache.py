@@ -10,7 +10,7 @@ from component_base.tasks import spawn
 
 log = logging.getLogger(__name__)
 Key = TypeVar("Key", bound=Hashable)
-Measurement = TypeVar("Figure")
+Measurement = TypeVar("Measurement")
 
 #: Measurements at once; each reads the disk that others need.
 PARALLEL = 4

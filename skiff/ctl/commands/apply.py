@@ -168,8 +168,8 @@ async def applied(session: Session, target: ObjectTarget, obj: Obj, given: Obj) 
     if original is None and dry_run != "client":
         session.warn(
             f"resource {target.type.plural}/{target.name} is missing the {three_way_merge.LAST_APPLIED} annotation "
-            "which is required by apply. skiffctl apply should only be used on resources created declaratively by either "
-            "create --save-config or apply. The missing annotation will be patched automatically."
+            "which is required by apply. skiffctl apply should only be used on resources created declaratively by "
+            "either create --save-config or apply. The missing annotation will be patched automatically."
         )
     patch, content_type = difference(original or {}, modified, current, target)
     if not patch:

@@ -351,6 +351,6 @@ def test_udp_flows_move_when_their_endpoint_no_longer_serves(places: tuple[Place
             for address in (("10.96.0.10", 53), (NODE, 30053), ("192.0.2.9", 53)):
                 client.sendto(b"question", address)
             assert (
-                node.do(lambda old=old, new=new: conntrack.clear_stale_entries(conntrack.changed_frontends(old, new)))
+                node.do(lambda old=old, new=new: conntrack.clear_stale_entries(conntrack.changed_frontends(old, new)))  # type: ignore[misc]
                 == count
-            )  # type: ignore[misc]
+            )

@@ -216,7 +216,7 @@ def _addresses(values: Values, flag: str, plaintext: bool) -> tuple[Address, ...
     sockets = "unix:///"
     found = tuple(
         Address(url[len(sockets) - 1 :], 0, False) if url.startswith(sockets) else _address(flag, url)
-        for url in values[flag]
+        for url in dict.fromkeys(values[flag])  # a repeated flag may name a URL twice, which can be bound only once
     )
     for address in found:
         if not address.is_tls and not address.is_loopback and not plaintext:

@@ -103,7 +103,7 @@ class SchedulerService:
         #: How many bindings are being written, and whether there is room for a new batch of them.
         self._writing = 0
         self._room = asyncio.Event()
-        #: How many may be: the moving average of what LEAST_RATE needs (Little's law).
+        #: How many may be: the moving average of what MIN_BINDING_RATE needs (Little's law).
         self._window = float(MAX_WRITING)
         self._namespaces: Informer[Namespace] = informers.of("/api/v1/namespaces", Namespace)
         self._namespaces.add_handler(self.on_namespace)

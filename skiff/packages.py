@@ -1,4 +1,4 @@
-"""Where a wheel keeps the packages beside `skiff` (see `volume_manager.py`); in a checkout there is no such folder.
+"""Where a wheel keeps the packages beside `skiff` (see `setup.py`); in a checkout there is no such folder.
 
 Importing this module makes them importable, here and in processes that this one starts. `skiff.testing` does not: in
 somebody else's tests `scheduler` or `kinds` may be names of their own.

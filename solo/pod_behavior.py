@@ -14,7 +14,7 @@ from apimachinery.quantity import ZERO, Quantity
 from apimachinery.selectors import Selector
 from kubeclient.views import Condition, Meta
 
-#: A pod's annotation with one of FATES. Without it, pods of Jobs complete, and all others run.
+#: A pod's annotation with one of POD_STATES. Without it, pods of Jobs complete, and all others run.
 STATE_ANNOTATION = "testing.skiff.dev/fate"
 #: An annotation: how many seconds containers run, by the cluster's clock, before they end.
 AFTER = "testing.skiff.dev/after"

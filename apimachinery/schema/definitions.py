@@ -1,4 +1,4 @@
-"""The JSON Schemas of the built-in API, which `volume_manager.py` copies from the package `kubernetes-validate`.
+"""The JSON Schemas of the built-in API, which `setup.py` copies from the package `kubernetes-validate`.
 
 They are read once per process, at the first use (8 ms); only the API server and the command line need them.
 """

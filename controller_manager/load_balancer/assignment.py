@@ -15,7 +15,7 @@ from kubeclient.contracts.host_ports import CHECK_REQUEST, Port
 from kubeclient.contracts.load_balancers import LoadBalancerIPPool
 
 #: What all Services together may have on the nodes: each port is an annotation of every Node, and these are limited to
-#: 256 kB (`host_ports.MAX_ANSWER`).
+#: 256 kB (`host_ports.MAX_RESPONSE_LENGTH`).
 MAX_PORTS = 1500
 #: A message names so many ports or addresses, and the number of the others.
 MAX_NAMED = 10

@@ -7,7 +7,7 @@ const CONTROLLERS = {
   "daemonset-controller": ["creates one pod for each node", "controller_manager/daemonset/controller.py"],
   "job-controller": ["runs pods until enough of them have succeeded", "controller_manager/job/controller.py"],
   "cronjob-controller": ["creates Jobs at their times", "controller_manager/cronjob/controller.py"],
-  "endpointslice-controller": ["lists the addresses behind each Service", "controller_manager/endpointslice/members.py"],
+  "endpointslice-controller": ["lists the addresses behind each Service", "controller_manager/endpointslice/backend_pods.py"],
   "endpoint-controller": ["lists the same addresses in the older form", "controller_manager/endpointslice/endpoints.py"],
   "node-controller": ["notices nodes that are gone", "controller_manager/node/lifecycle.py"],
   "generic-garbage-collector": ["deletes what belonged to deleted objects", "controller_manager/garbage_collector/controller.py"],
@@ -38,7 +38,7 @@ export function serviceOf(user, program) {
   if (user === "system:kube-scheduler") return { ...SCHEDULER, label: "scheduler" };
   if (user === "system:kube-controller-manager") return { ...MANAGER, label: "controller manager" };
   if (account && program.endsWith("kube-controller-manager")) return { ...MANAGER, label: account, part: account };
-  if (user === "system:solo") return onNode("played nodes", ["players", "solo/players.py", "Play all nodes: pods run and are ready, without containers."]);
+  if (user === "system:solo") return onNode("played nodes", ["players", "solo/fake_nodes.py", "Play all nodes: pods run and are ready, without containers."]);
   if (user.startsWith("system:node:")) return onNode(user.slice(12), KUBELET);
   if (user.startsWith("system:node-agent:")) return onNode(user.slice(18), AGENTS[program] ?? [program, "", ""]);
   const title = /^Mozilla/.test(program) ? "this dashboard" : program || "a program";

@@ -25,7 +25,7 @@ const EVENTS = {
 const CONDITIONS = {
   PodScheduled: [2, "scheduler", (pod) => `chooses the node ${pod.spec.nodeName}`, "scheduler/framework/cycle.py"],
   PodReadyToStartContainers: [3, "kubelet", (pod) => `has made the pod's network${pod.status.podIP ? `: its address is ${pod.status.podIP}` : ""}`, "cri_shim/sandboxes/sandboxes.py"],
-  Ready: [6, "kubelet", () => "reports that the pod is Ready", "kubelet/sync/publish.py"],
+  Ready: [6, "kubelet", () => "reports that the pod is Ready", "kubelet/sync/status_publisher.py"],
 };
 const CREATORS = {
   ReplicaSet: ["deployment-controller", "controller_manager/deployment/rollout.py"],
@@ -73,7 +73,7 @@ export function stepsOf(chain, events, slices) {
   for (const slice of slices) {
     const service = slice.metadata.labels?.["kubernetes.io/service-name"];
     if (!slice.endpoints?.some((one) => one.targetRef?.uid === pod.metadata.uid && one.conditions?.ready !== false)) continue;
-    steps.push({ who: "endpointslice-controller", words: `lists the pod behind the Service ${service}`, file: "controller_manager/endpointslice/members.py" });
+    steps.push({ who: "endpointslice-controller", words: `lists the pod behind the Service ${service}`, file: "controller_manager/endpointslice/backend_pods.py" });
     steps.push({ who: "proxy", words: `on every node sends packets for ${service} to this pod, too`, file: "kube_proxy/rules/ruleset.py" });
   }
   return steps;

@@ -98,7 +98,7 @@ async def test_a_slow_client_gets_all_output_of_a_command_that_has_ended(
     backend: str, stays_open: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Only a background process that keeps the output open is not waited for."""
-    monkeypatch.setattr(f"cri_shim.{backend}.commands.DRAIN_SECONDS", 0.001)
+    monkeypatch.setattr(f"cri_shim.{backend}.exec_attach.DRAIN_SECONDS", 0.001)
     heard = bytearray()
 
     async def slowly(data: bytes) -> None:

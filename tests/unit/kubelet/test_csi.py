@@ -402,7 +402,7 @@ async def test_a_block_volume_is_a_device(make: Make) -> None:
 
 
 class Prepared(VolumeManager):
-    """One volume, without a PodVolumes."""
+    """One volume, without a VolumeManager."""
 
     def __init__(self, path: str) -> None:
         self._path = path

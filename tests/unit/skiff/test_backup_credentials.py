@@ -20,7 +20,7 @@ from skiff.cluster.phases import restore as phases
 from skiff.cluster.pki import revocation
 from skiff.commands.backup import backup
 
-#: Of worker "w", for the main password "main".
+#: The password of worker "w", derived from the main password "main".
 PASSWORD = "skiff-worker:w:23c8dff869a7a93ac473dae22cd459bb2ad5db4b4dcf20a45d4cc89c0f314705"
 
 

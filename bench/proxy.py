@@ -20,7 +20,6 @@ import msgspec
 
 from bench import outside
 from component_base.clock import SystemClock
-from kube_proxy.netlink.transaction import NftablesSocket
 from kube_proxy.nft import Nft, TableWriter
 from kube_proxy.policies import table
 from kube_proxy.policies.pods import PodIPTracker
@@ -100,7 +99,7 @@ class Policies(Bed):
 
     def __init__(self, place: Place, count: int) -> None:
         super().__init__(place)
-        draft, writer = table.prepare(NETWORK), TableWriter(Nft(), NETWORK, table.TABLE, NftablesSocket().change)
+        draft, writer = table.prepare(NETWORK), TableWriter(Nft(), NETWORK, table.TABLE)
         self.write = lambda: writer.write(writer.take(draft))
         self.known = PodIPTracker(draft, NETWORK)
         self._pods = max(count, 100)
@@ -133,8 +132,7 @@ class Services(Bed):
         super().__init__(place)
         self._count = count
         self._informers = InformerFactory(RestClient(KubeConfig("http://none")), SystemClock())
-        change = NftablesSocket().change
-        self.write = Proxier(self._informers, Nft(), None, NETWORK, SystemClock(), change_table=change).sync
+        self.write = Proxier(self._informers, Nft(), None, NETWORK, SystemClock()).sync
         for number in range(count):
             port: dict[str, Any] = {"name": "http", "port": 80, "protocol": "TCP"}
             spec = {"clusterIP": f"10.96.{number // 250}.{number % 250 + 1}", "ports": [port]}

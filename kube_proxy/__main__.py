@@ -21,7 +21,6 @@ from kube_proxy.apiservers import ApiServersFile
 from kube_proxy.health import ServiceHealthServer, proxy_health, proxy_metrics
 from kube_proxy.http.service import create_http_proxy
 from kube_proxy.load_balancer_ips import LoadBalancerIPs
-from kube_proxy.netlink.transaction import NftablesSocket
 from kube_proxy.nft import Nft, NftError
 from kube_proxy.policies import announcements
 from kube_proxy.policies.service import NetworkPolicyController
@@ -132,16 +131,13 @@ async def serve(values: Values, stop: asyncio.Event) -> int:
     for network in networks:
         routes = RouteTable(network.v6) if values["configure-pod-routes"] else None
         held = LoadBalancerIPs(network.v6) if routes is not None else None
-        change = NftablesSocket().change
-        services.append(Proxier(informers, Nft(), routes, network, clock, pause, held, change, health))
+        services.append(Proxier(informers, Nft(), routes, network, clock, pause, held, health))
     if values["apiservers-file"]:
         slices = informers.of("/apis/discovery.k8s.io/v1/endpointslices", EndpointSlice)
         slices.add_handler(ApiServersFile(Path(values["apiservers-file"])))
-    policies = [NetworkPolicyController(client, Nft(), network, clock, NftablesSocket().change) for network in networks]
+    policies = [NetworkPolicyController(client, Nft(), network, clock) for network in networks]
     socket = values["network-policy-socket"]
-    guard = AntiSpoofingFilter(
-        Nft(), networks[0].pod_bridge, {network.family for network in networks}, NftablesSocket().change
-    )
+    guard = AntiSpoofingFilter(Nft(), networks[0].pod_bridge, {network.family for network in networks})
 
     async def announce(pod: PodAddress) -> bool:
         await guard.look()

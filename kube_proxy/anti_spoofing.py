@@ -28,7 +28,8 @@ from kube_proxy.netlink_messages import (
     parts,
     text,
 )
-from kube_proxy.nft import ELEMENTS, ChangeTable, Nft, NftError
+from kube_proxy.nft import ELEMENTS, Nft, NftError
+from kube_proxy.rules import transaction
 from kube_proxy.rules.desired_table import ElementChange, TableChange
 
 log = logging.getLogger(__name__)
@@ -85,14 +86,13 @@ _SOL_NETLINK, _STRICT = 270, 12  # NETLINK_GET_STRICT_CHK
 
 
 class AntiSpoofingFilter:
-    def __init__(self, kernel: Nft, bridge: str, families: Set[str], change_table: ChangeTable) -> None:
+    def __init__(self, kernel: Nft, bridge: str, families: Set[str]) -> None:
         """`families` of the pods' addresses, in nft's words: `ip`, `ip6`."""
         self._kernel = kernel
         self._bridge = bridge
         self._families = families
         self._words = table_script("ip6" in families)
         self._sets = SETS | SETS_6 if "ip6" in families else SETS
-        self._change_table = change_table
         self._lock = asyncio.Lock()
         self._trouble = ""
 
@@ -103,21 +103,24 @@ class AntiSpoofingFilter:
             await clock.sleep(RESYNC_SECONDS)
 
     async def look(self) -> None:
-        """Adds the bridge's new devices, and removes those that are gone. Takes about two milliseconds."""
+        """Adds the bridge's new devices, and removes those that are gone."""
         async with self._lock:
             try:
                 try:
-                    await asyncio.to_thread(self._compare)
+                    script = await asyncio.to_thread(self._compare)
                 except FileNotFoundError:
                     await self._kernel.apply(self._words)
-                    await asyncio.to_thread(self._compare)
+                    script = await asyncio.to_thread(self._compare)
+                if script:
+                    await self._kernel.apply(script)
                 self._trouble = ""
             except (NftError, OSError) as error:
                 if str(error) != self._trouble:
                     log.error("pods can send with addresses of others: %s", error)
                 self._trouble = str(error)
 
-    def _compare(self) -> None:
+    def _compare(self) -> str:
+        """Returns the nft script that updates the sets, or "" if they are current."""
         with connect(NETFILTER) as kernel:
             present = {name: set(_elements(kernel, name)) for name in self._sets}
         with connect(socket.NETLINK_ROUTE) as kernel:
@@ -139,9 +142,17 @@ class AntiSpoofingFilter:
         for name, kind in self._sets.items():
             gone = tuple(one for one in present[name] if one.partition(" ")[0] in ended)
             if gone or added[name]:
-                changes.append(ElementChange(name, f"set {name} {kind}", gone, dict.fromkeys(added[name], "")))
-        if changes:
-            self._change_table(FAMILY, TABLE, TableChange({}, {}, (), tuple(changes), (), ()))
+                removed = tuple(_nft_syntax(name, element) for element in gone)
+                new = {_nft_syntax(name, element): "" for element in added[name]}
+                changes.append(ElementChange(name, f"set {name} {kind}", removed, new))
+        change = TableChange({}, {}, (), tuple(changes), (), ())
+        return "".join(f"{line}\n" for line in transaction.steps(change, f"{FAMILY} {TABLE}"))
+
+
+def _nft_syntax(set_name: str, element: str) -> str:
+    """Quotes an element's interface name, which may be a keyword of nft. Raw payloads are written as integers."""
+    interface, separator, address = element.partition(" . ")
+    return f'"{interface}"{separator}{hex(int(ip_address(address))) if set_name == TARGETS else address}'
 
 
 def _elements(kernel: socket.socket, name: str) -> Iterator[str]:
@@ -161,7 +172,8 @@ def _devices(kernel: socket.socket, bridge: str) -> Iterator[tuple[str, Attribut
     master = _index(bridge)  # it comes with the first pod
     wanted = attribute(_MASTER, struct.pack("=I", master))
     for _, link in dump(kernel, _GET_LINKS, bytes(16), wanted) if master else ():
-        yield link[_NAME].rstrip(b"\0").decode(), link
+        if b'"' not in link[_NAME]:  # nft cannot quote such a name, and CNI never chooses one
+            yield link[_NAME].rstrip(b"\0").decode(), link
 
 
 def _index(device: str) -> int:

@@ -12,7 +12,6 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
 from component_base.clock import Clock
-from kube_proxy.netlink.sets import address as packed
 from kube_proxy.netlink_messages import NETFILTER, REQUEST, attribute, connect, dump, message, nested, parts
 from kube_proxy.rules.service_map import ServicePort
 
@@ -20,8 +19,8 @@ log = logging.getLogger(__name__)
 
 #: An address, packed, and a port. Without an address: this port of the node.
 AddressPort = tuple[bytes, int]
-#: Where clients send to, and the endpoints that may keep such flows. None: all stay, since they could not move.
-Frontends = Mapping[AddressPort, frozenset[AddressPort] | None]
+#: Where clients send to, and the endpoints that may keep such flows.
+Frontends = Mapping[AddressPort, frozenset[AddressPort]]
 
 _GET, _DELETE = 0x101, 0x102  # IPCTNL_MSG_CT_GET, IPCTNL_MSG_CT_DELETE of NFNL_SUBSYS_CTNETLINK
 _ORIGINAL, _REPLY, _FILTER = 1, 2, 25  # CTA_TUPLE_ORIG, CTA_TUPLE_REPLY, CTA_FILTER
@@ -58,14 +57,19 @@ async def enforce_sysctls(clock: Clock, folder: Path = Path("/proc/sys/net/netfi
 
 def changed_frontends(old: Iterable[ServicePort], new: Iterable[ServicePort]) -> Frontends:
     """Returns the UDP Service addresses affected by a change from `old` to `new`, each with its serving endpoints."""
-    found: dict[AddressPort, frozenset[AddressPort] | None] = {
+    found: dict[AddressPort, frozenset[AddressPort]] = {
         front: frozenset() for service in old if service.protocol == "udp" for front in _fronts(service)
     }
     for service in new:
         if service.protocol == "udp":
             serving = frozenset((packed(one.ip), one.port) for one in service.endpoints if one.serving)
-            found |= dict.fromkeys(_fronts(service), serving or None)
+            found |= dict.fromkeys(_fronts(service), serving)
     return found
+
+
+def packed(address: str) -> bytes:
+    """Returns an IP address in network byte order. The ipaddress module takes ten times as long."""
+    return socket.inet_pton(socket.AF_INET6 if ":" in address else socket.AF_INET, address)
 
 
 def _fronts(service: ServicePort) -> Iterator[AddressPort]:

@@ -66,8 +66,6 @@ def parts(data: bytes) -> dict[int, bytes]:
 
 
 _NESTED = 0x8000
-#: The codes of verdicts, by nft's words.
-VERDICTS = {"drop": 0, "accept": 1, "jump": -3, "goto": -4}
 
 
 def attribute(kind: int, data: bytes) -> bytes:
@@ -79,21 +77,5 @@ def text(kind: int, value: str) -> bytes:
     return attribute(kind, value.encode() + b"\0")
 
 
-def number(kind: int, value: int) -> bytes:
-    return attribute(kind, struct.pack("!I", value))
-
-
 def nested(kind: int, *parts: bytes) -> bytes:
     return attribute(_NESTED | kind, b"".join(parts))
-
-
-def value(kind: int, data: bytes) -> bytes:
-    """Encodes the value of an nftables register or set element as a netlink attribute."""
-    return nested(kind, attribute(1, data))
-
-
-def verdict(kind: int, words: str) -> bytes:
-    """Encodes an nftables verdict: `accept`, `drop`, `jump CHAIN` or `goto CHAIN`."""
-    word, _, chain = words.partition(" ")
-    code = attribute(1, struct.pack("!i", VERDICTS[word]))
-    return nested(kind, nested(2, code, text(2, chain) if chain else b""))

@@ -6,7 +6,7 @@ chains.
 
 import asyncio
 import struct
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from ipaddress import ip_address
@@ -62,8 +62,6 @@ def affinity_entries(family: str, table: str, sets: Mapping[str, str]) -> Iterat
             yield ElementChange(name, sets[name], (), clients)
 
 
-#: Gets the table's family and name. Returns False if it cannot make this change; raises NftError if the kernel refuses.
-ChangeTable = Callable[[str, str, TableChange], bool]
 #: A change, and whether it is the whole table.
 Pending = tuple[TableChange, bool]
 
@@ -71,12 +69,8 @@ Pending = tuple[TableChange, bool]
 class TableWriter:
     """Writes the desired state of an nftables table to the kernel, incrementally where possible."""
 
-    def __init__(
-        self, kernel: Nft, network: NetworkConfig, table: str, change_table: ChangeTable | None = None
-    ) -> None:
-        """`change_table` is a quicker way for most changes."""
+    def __init__(self, kernel: Nft, network: NetworkConfig, table: str) -> None:
         self._kernel = kernel
-        self._change_table = change_table
         self._network = network
         self._table = table
         #: Whether the kernel has the draft's table, apart from the changes that the draft has noted.
@@ -98,13 +92,12 @@ class TableWriter:
         if not change and not is_whole:
             return
         self.is_there = False
-        family, change_table = self._network.family, self._change_table
+        family = self._network.family
         if is_whole:  # clients of Services with session affinity keep their endpoints
             clients = await asyncio.to_thread(lambda: [*affinity_entries(family, self._table, change.new_sets)])
             change = replace(change, elements=(*change.elements, *(one for one in clients if one.added)))
-        if is_whole or change_table is None or not await asyncio.to_thread(change_table, family, self._table, change):
-            words = await asyncio.to_thread(transaction.update, change, self._network, self._table, is_whole)
-            await self._kernel.apply(words)
+        script = await asyncio.to_thread(transaction.update, change, self._network, self._table, is_whole)
+        await self._kernel.apply(script)
         self.is_there = True
 
     async def look(self) -> bool:

@@ -21,7 +21,7 @@ from kube_proxy import conntrack, load_balancer_ips, views
 from kube_proxy.external_addresses import ReservedAddresses
 from kube_proxy.health import ServiceHealthServer
 from kube_proxy.load_balancer_ips import LoadBalancerIPs
-from kube_proxy.nft import ChangeTable, Nft, NftError, Pending, TableWriter
+from kube_proxy.nft import Nft, NftError, Pending, TableWriter
 from kube_proxy.routes import RouteTable
 from kube_proxy.routes import desired_routes as wanted
 from kube_proxy.rules.base import TABLE, NetworkConfig
@@ -102,7 +102,6 @@ class Proxier:
         clock: Clock,
         min_sync_seconds: float = 1.0,
         held: LoadBalancerIPs | None = None,
-        change_table: ChangeTable | None = None,
         health: ServiceHealthServer | None = None,
     ) -> None:
         """Serves one IP family, that of `network`. The services of both share `health`."""
@@ -111,7 +110,7 @@ class Proxier:
         self._nodes = informers.of("/api/v1/nodes", Node, params=NO_HEARTBEATS)
         self._service_cidrs = informers.of("/apis/networking.k8s.io/v1/servicecidrs", ServiceCIDR)
         self._kernel = kernel
-        self._writer = TableWriter(kernel, network, TABLE, change_table)
+        self._writer = TableWriter(kernel, network, TABLE)
         self._rules = ServiceRules(network)
         self._routes = routes
         self._network = network
@@ -126,7 +125,7 @@ class Proxier:
         #: The addresses of all nodes, and of those but this one.
         self._node_addresses = self._elsewhere = frozenset[str]()
         #: Where UDP flows may lead to the wrong place when the kernel has the new rules.
-        self._fronts: dict[conntrack.AddressPort, frozenset[conntrack.AddressPort] | None] = {}
+        self._fronts: dict[conntrack.AddressPort, frozenset[conntrack.AddressPort]] = {}
         #: When the first change was seen that the kernel does not have yet.
         self._waiting_since: float | None = None
         #: Services with a port for load balancers' health checks.

@@ -15,7 +15,7 @@ from component_base.clock import Clock
 from component_base.error_isolation import ErrorIsolator
 from component_base.processes import text_of
 from component_base.tasks import wait_at_most
-from kube_proxy.nft import ChangeTable, Nft, NftError, TableWriter
+from kube_proxy.nft import Nft, NftError, TableWriter
 from kube_proxy.policies import table
 from kube_proxy.policies.pods import PodIPTracker
 from kube_proxy.policies.views import NetworkPolicy, PodAddress
@@ -47,11 +47,10 @@ class NetworkPolicyController:
         kernel: Nft,
         network: NetworkConfig,
         clock: Clock,
-        change_table: ChangeTable | None = None,
     ) -> None:
         self._client = client
         self._troubles = ErrorIsolator("NetworkPolicies")
-        self._writer = TableWriter(kernel, network, table.TABLE, change_table)
+        self._writer = TableWriter(kernel, network, table.TABLE)
         self._network = network
         self._clock = clock
         self._policies = Informer(client, POLICIES, NetworkPolicy, clock)

@@ -340,7 +340,8 @@ def test_udp_flows_move_when_their_endpoint_no_longer_serves(places: tuple[Place
         ([dns], [replace(dns, endpoints=(here, other))], 0),
         ([dns], [replace(dns, endpoints=(other,))], 2),
         ([dns], [replace(dns, endpoints=(gone, other))], 2),
-        ([dns], [replace(dns, endpoints=(gone,))], 0),  # they could not move
+        ([dns], [replace(dns, endpoints=(gone,))], 2),
+        ([dns], [replace(dns, endpoints=())], 2),
         ([dns], [], 2),
         ([dns], [more], 1),  # it began before somebody served this address
         ([more], [dns], 0),

@@ -11,7 +11,6 @@ from pathlib import Path
 
 import pytest
 
-from kube_proxy.netlink.transaction import NftablesSocket
 from kube_proxy.policies.table import TABLE
 from kube_proxy.rules import transaction
 from kube_proxy.rules.base import NetworkConfig
@@ -54,7 +53,6 @@ class Cluster:
         self.node = Place(f"policies-node-{os.getpid()}")
         self.pods: dict[str, Place] = {}
         self._sockets: dict[tuple[str, str], socket.socket] = {}
-        self._tables = NftablesSocket()
         self._numbers = itertools.cycle(range(20000, 60000))
 
     def start(self) -> None:
@@ -78,7 +76,6 @@ class Cluster:
     def close(self) -> None:
         for one in self._sockets.values():
             one.close()
-        self._tables.close()
         for place in (*self.pods.values(), self.node):
             place.close()
 
@@ -86,10 +83,10 @@ class Cluster:
         self.node.run("nft", "-f", "-", text=text)
 
     def change(self, rules: Node) -> None:
-        """As the proxy does it: without nft, and only what is new."""
+        """As the proxy does it: only what is new."""
         change = rules.draft.changes()
         if change:
-            assert self.node.do(lambda: self._tables.change("ip", TABLE, change))
+            self.nft("\n".join(transaction.steps(change, f"ip {TABLE}")) + "\n")
             rules.draft.sent()
 
     def connected(self, pairs: list[tuple[str, str]], protocol: str, port: int) -> dict[tuple[str, str], bool]:

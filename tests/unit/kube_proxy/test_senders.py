@@ -14,7 +14,6 @@ import pytest
 
 from kube_proxy import anti_spoofing as senders
 from kube_proxy.anti_spoofing import AntiSpoofingFilter
-from kube_proxy.netlink.transaction import NftablesSocket
 from kube_proxy.netlink_messages import Attributes
 from kube_proxy.nft import Nft
 from tests.unit.kube_proxy.places import Place
@@ -89,7 +88,7 @@ def test_frames_with_addresses_of_others_are_dropped(places: dict[str, Place]) -
     node = places[NODE]
 
     def look() -> None:
-        node.do(lambda: asyncio.run(AntiSpoofingFilter(Nft(), "cbr0", {"ip"}, NftablesSocket().change).look()))
+        node.do(lambda: asyncio.run(AntiSpoofingFilter(Nft(), "cbr0", {"ip"}).look()))
 
     frames = {
         "own": datagram(MACS[A], A, b"own"),
@@ -138,7 +137,7 @@ def test_the_same_holds_for_ipv6_whose_neighbours_are_still_found(places: dict[s
         "answers for another": frame(own, advert, other),
         "router": frame(link, router),
     }
-    senders = AntiSpoofingFilter(Nft(), "cbr0", {"ip", "ip6"}, NftablesSocket().change)
+    senders = AntiSpoofingFilter(Nft(), "cbr0", {"ip", "ip6"})
     places[NODE].do(lambda: asyncio.run(senders.look()))
     assert arriving(places, frames) == {"own", "looks for a free address", "asks", "answers"}
 
@@ -156,6 +155,6 @@ def test_a_pod_that_ends_meanwhile_leaves_no_other_unguarded(
         return found
 
     monkeypatch.setattr(senders, "_devices", listed_before_the_end)
-    node.do(lambda: asyncio.run(AntiSpoofingFilter(Nft(), "cbr0", {"ip"}, NftablesSocket().change).look()))
+    node.do(lambda: asyncio.run(AntiSpoofingFilter(Nft(), "cbr0", {"ip"}).look()))
     table = ["nft", "list", "table", "bridge", "pod-senders"]
     assert f'"veth0" . {A}' in node.do(lambda: subprocess.run(table, capture_output=True, text=True, check=True).stdout)

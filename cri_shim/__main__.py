@@ -14,6 +14,7 @@ from component_base.task_groups import side_tasks
 from cri_shim.image_service import ImageService
 from cri_shim.orphan_cleanup import remove_leftovers
 from cri_shim.runtime_service import RuntimeService
+from cri_shim.sandboxes import host_ports
 from cri_shim.settings import DEFAULT_PAUSE_IMAGE, NAMESPACE, ShimSettings
 from skiff_pb.cri import runtime_pb2 as cri
 from skiff_pb.images import shared_pb2 as shared
@@ -85,6 +86,7 @@ async def serve(values: Values, stop: asyncio.Event) -> None:
         start(opened.events.follow())
         # Running containers are taken over before the first call is served, so that no response is incomplete.
         await opened.events.connected.wait()
+        start(tasks.restart_on_failure(lambda: host_ports.maintain(core), "host ports", core.clock))
         runtime, services = RuntimeService(opened), cri.DESCRIPTOR.services_by_name
         base = await runtime.streaming.start(values["streaming-address"], values["streaming-port"])
         images = ImageService(opened)

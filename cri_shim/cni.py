@@ -128,6 +128,14 @@ class CniClient:
         for plugin in reversed(_needed(network, attachment)):
             await self._run("DEL", network, plugin, attachment, result)
 
+    async def restore_port_mappings(
+        self, network: NetworkList, attachment: Attachment, result: Mapping[str, Any]
+    ) -> None:
+        """Repeats ADD for the portmap plugin only, which adds the rules that are missing. Raises CniError."""
+        for plugin in network.plugins:
+            if plugin["type"] == "portmap":
+                await self._run("ADD", network, plugin, attachment, result)
+
     def check_plugins(self, network: NetworkList) -> None:
         """Raises CniError if a plugin of the list is not installed."""
         for plugin in network.plugins:

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from component_base.clock import SystemClock
 from component_base.flags import Flag, FlagSet, Values, fail
+from component_base.nft_monitor import watch_chain
 from component_base.tasks import restart_on_failure, run_until
 from kube_proxy import anti_spoofing, conntrack
 from kube_proxy.anti_spoofing import AntiSpoofingFilter
@@ -29,7 +30,7 @@ from kube_proxy.policies.views import PodAddress
 from kube_proxy.proxier import Proxier
 from kube_proxy.routes import RouteTable
 from kube_proxy.rules import transaction
-from kube_proxy.rules.base import NetworkConfig
+from kube_proxy.rules.base import TABLE, NetworkConfig
 from kube_proxy.views import EndpointSlice
 from kubeclient.informer import InformerFactory
 from serving import component_flags, config_file
@@ -112,6 +113,23 @@ def networks_of(values: Values) -> list[NetworkConfig]:
     ]
 
 
+def family_tasks(
+    family: str, proxier: Proxier, policies: NetworkPolicyController, informers: InformerFactory
+) -> dict[str, Callable[[], Awaitable[None]]]:
+    """Returns the long-lived tasks for one IP family, by name."""
+
+    async def sync_services() -> None:
+        await informers.synced()
+        await proxier.run()
+
+    return {
+        f"Services by {family}": sync_services,
+        f"NetworkPolicies for {family}": policies.run,
+        f"monitor of {family} {TABLE}": partial(watch_chain, TABLE, "nat-prerouting", proxier.verify_table),
+        f"monitor of {family} {POLICY_TABLE}": partial(watch_chain, POLICY_TABLE, "ingress", policies.verify_table),
+    }
+
+
 async def serve(values: Values, stop: asyncio.Event) -> int:
     if os.geteuid() != 0:
         fail(PROGRAM, "must run as root: it changes nftables and routes")
@@ -143,10 +161,6 @@ async def serve(values: Values, stop: asyncio.Event) -> int:
         await guard.look()
         return any(await asyncio.gather(*(one.announce(pod) for one in policies)))
 
-    async def lead_to_services(service: Proxier) -> None:
-        await informers.synced()
-        await service.run()
-
     directory = values["http-proxy-dir"]
     http = (
         create_http_proxy(Path(directory), client, informers, clock, any(one.v6 for one in networks))
@@ -155,10 +169,7 @@ async def serve(values: Values, stop: asyncio.Event) -> int:
     )
     parts: dict[str, Callable[[], Awaitable[None]]] = {"open connections": partial(conntrack.enforce_sysctls, clock)}
     for network, service, policy in zip(networks, services, policies, strict=True):
-        parts |= {
-            f"Services by {network.family}": partial(lead_to_services, service),
-            f"NetworkPolicies for {network.family}": policy.run,
-        }
+        parts |= family_tasks(network.family, service, policy, informers)
     if socket:
         parts["new pods"] = partial(announcements.serve, Path(socket), announce)
         parts["addresses of pods"] = partial(guard.run, clock)

@@ -17,6 +17,8 @@ from collections.abc import Iterator, Set
 from ipaddress import ip_address
 
 from component_base.clock import Clock
+from component_base.nft_monitor import watch_chain
+from component_base.tasks import wait_at_most
 from kube_proxy.netlink_messages import (
     FAMILIES,
     NETFILTER,
@@ -98,14 +100,20 @@ class AntiSpoofingFilter:
 
     async def run(self, clock: Clock) -> None:
         """Resyncs periodically until cancelled, since pods exit and other software may delete the table."""
-        while True:
-            await self.look()
-            await clock.sleep(RESYNC_SECONDS)
+        flushed = asyncio.Event()
+        async with asyncio.TaskGroup() as group:
+            group.create_task(watch_chain(TABLE, "from-pods", flushed.set))
+            while True:
+                flushed.clear()
+                await self.look()
+                await wait_at_most(RESYNC_SECONDS, flushed, clock)
 
     async def look(self) -> None:
         """Adds the bridge's new devices, and removes those that are gone."""
         async with self._lock:
             try:
+                if not await self._kernel.has_table(FAMILY, TABLE):
+                    await self._kernel.apply(self._words)
                 try:
                     script = await asyncio.to_thread(self._compare)
                 except FileNotFoundError:

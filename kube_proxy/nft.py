@@ -18,7 +18,7 @@ from kube_proxy.rules.base import NetworkConfig
 from kube_proxy.rules.desired_table import DesiredTable, ElementChange, TableChange, difference
 from kube_proxy.rules.ruleset import Ruleset
 
-_GET_TABLES, ELEMENTS = 0xA01, 0xA0D  # NFT_MSG_GETTABLE, NFT_MSG_GETSETELEM of NFNL_SUBSYS_NFTABLES
+_GET_RULES, ELEMENTS = 0xA07, 0xA0D  # NFT_MSG_GETRULE, NFT_MSG_GETSETELEM of NFNL_SUBSYS_NFTABLES
 _KEY, _LEFT = 1, 5  # NFTA_SET_ELEM_KEY, NFTA_SET_ELEM_EXPIRATION
 
 
@@ -37,11 +37,11 @@ class Nft:
             raise NftError("; ".join(ended.errors.decode("utf-8", "replace").splitlines()[:3]))
 
     async def has_table(self, family: str, name: str) -> bool:
-        """Returns whether an nftables table exists. Raises NftError if tables cannot be listed."""
+        """Returns whether an nftables table exists and has rules. Raises NftError if tables cannot be listed."""
         try:
             with connect(NETFILTER) as kernel:
-                found = dump(kernel, _GET_TABLES, struct.pack("!BBH", FAMILIES[family], 0, 0))
-                return f"{name}\0".encode() in [table[1] for _, table in found]
+                rules = dump(kernel, _GET_RULES, struct.pack("!BBH", FAMILIES[family], 0, 0), text(1, name))
+                return next(rules, None) is not None
         except OSError as error:
             raise NftError(f"the tables cannot be listed: {error}") from error
 

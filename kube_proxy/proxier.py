@@ -106,6 +106,7 @@ class Proxier:
     ) -> None:
         """Serves one IP family, that of `network`. The services of both share `health`."""
         self._dirty = asyncio.Event()
+        self._verify = asyncio.Event()
         self._watch = ServiceChangeTracker(informers, self._changed)
         self._nodes = informers.of("/api/v1/nodes", Node, params=NO_HEARTBEATS)
         self._service_cidrs = informers.of("/apis/networking.k8s.io/v1/servicecidrs", ServiceCIDR)
@@ -152,6 +153,11 @@ class Proxier:
         own = self._nodes.get(self._network.node_name)
         return own is not None and any(taint.key == TO_BE_DELETED_TAINT for taint in own.spec.taints)
 
+    def verify_table(self) -> None:
+        """Makes the sync loop check at once whether another program has removed the rules."""
+        self._verify.set()
+        self._dirty.set()
+
     def _changed(self) -> None:
         self._dirty.set()
         if self._waiting_since is None:
@@ -178,6 +184,9 @@ class Proxier:
             if self._clock.monotonic() >= next_look:
                 await self._resync_kernel()
                 next_look = self._clock.monotonic() + SYNC_PERIOD_SECONDS
+            while self._verify.is_set():
+                self._verify.clear()
+                await self._look_for_table()
             if not self._dirty.is_set():
                 continue
             began = self._clock.monotonic()
@@ -188,7 +197,7 @@ class Proxier:
                 log.error("the kernel refused the rules, all of them are written again: %s", error)
                 await self._look_for_table()
                 self._dirty.set()
-                await self._clock.sleep(RETRY_SECONDS)
+                await wait_at_most(RETRY_SECONDS, self._verify, self._clock)
                 continue
             SYNC_SECONDS.observe(self._clock.monotonic() - began)
             await self._clock.sleep(self._min_sync)
@@ -244,6 +253,7 @@ class Proxier:
             self._homes.pop(name, None)
             if service is not None and (addresses := load_balancer_ips.desired_ips([service], node, v6)):
                 self._homes[name] = addresses
+        self._rules.set_node_ips(self._node_addresses)
         return self._writer.take(self._rules.draft)
 
     async def _resync_kernel(self) -> None:

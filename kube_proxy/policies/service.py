@@ -56,6 +56,7 @@ class NetworkPolicyController:
         self._policies = Informer(client, POLICIES, NetworkPolicy, clock)
         self._policies.add_handler(self._on_policy)
         self._changed = asyncio.Event()
+        self._verify = asyncio.Event()
         #: Set when it is known whether there are policies, or that the apiserver does not tell.
         self._started = asyncio.Event()
         #: The pods that the kubelet has announced, until the apiserver shows the same addresses; by namespace/name.
@@ -79,6 +80,11 @@ class NetworkPolicyController:
         self._changed.set()
         await done.wait()
         return True
+
+    def verify_table(self) -> None:
+        """Makes the controller check at once whether another program has removed the rules."""
+        self._verify.set()
+        self._changed.set()
 
     async def run(self) -> None:
         """Enforces NetworkPolicies until cancelled."""
@@ -160,14 +166,15 @@ class NetworkPolicyController:
             self._changed.clear()
             served = len(self._waiting)  # those that come meanwhile need the next transaction
             try:
-                if self._clock.monotonic() >= next_look:
+                if self._verify.is_set() or self._clock.monotonic() >= next_look:
+                    self._verify.clear()
                     next_look = self._clock.monotonic() + RESYNC_SECONDS
-                    if not await self._writer.look():
+                    if self._writer.is_there and not await self._writer.look():
                         log.warning("somebody removed the table %s, it is written again", table.TABLE)
                 await self._writer.write(self._writer.take(draft))
             except NftError as error:
                 log.error("the kernel refused the rules for NetworkPolicies, all are written again: %s", error)
-                await self._clock.sleep(RETRY_SECONDS)
+                await wait_at_most(RETRY_SECONDS, self._verify, self._clock)
                 continue
             self._release(served)
             await self._clock.sleep(PAUSE_SECONDS)

@@ -18,6 +18,8 @@ one changes, the kernel checks all chains of the table.
 
 from dataclasses import dataclass
 
+from kubeclient.contracts.packet_marks import FORWARD_MARK
+
 TABLE = "kube-proxy"
 MARK = "0x4000"  # upstream's masquerade bit (14)
 
@@ -32,6 +34,7 @@ NO_ENDPOINT_IPS = "no-endpoint-services"
 NO_ENDPOINT_NODE_PORTS = "no-endpoint-nodeports"
 FIREWALL_IPS = "firewall-ips"
 CLUSTER_IPS = "cluster-ips"
+NODE_IPS = "node-ips"
 #: Addresses of local endpoints, each twice: a pod that reaches itself through a Service.
 HAIRPIN = "hairpin"
 PROTOCOLS = ("tcp", "udp", "sctp")
@@ -76,6 +79,7 @@ def map_types(network: NetworkConfig) -> dict[str, str]:
         NO_ENDPOINT_NODE_PORTS: f"map {NO_ENDPOINT_NODE_PORTS} {{ {by_port} }}",
         FIREWALL_IPS: f"map {FIREWALL_IPS} {{ {by_address} }}",
         CLUSTER_IPS: f"set {CLUSTER_IPS} {{ type {network.address_type} ; }}",
+        NODE_IPS: f"set {NODE_IPS} {{ type {network.address_type} ; }}",
         HAIRPIN: f"set {HAIRPIN} {{ type {network.address_type} . {network.address_type} ; }}",
         **{
             name: f"map {name} {{ typeof {key} . numgen random mod 65536 : {ip} daddr . {protocol} dport ; }}"
@@ -126,6 +130,7 @@ def chains(network: NetworkConfig) -> dict[str, tuple[str, ...]]:
             "{ type filter hook forward priority -110 ; }",
             f"{new} jump service-endpoints-check",
             f"{new} jump cluster-ips-check",
+            *mark_for_forwarding(network),
         ),
         "filter-output": (
             "{ type filter hook output priority -110 ; }",
@@ -139,6 +144,20 @@ def chains(network: NetworkConfig) -> dict[str, tuple[str, ...]]:
         "external-output": ("{ type nat hook output priority -99 ; }", f"{by_address} @{EXTERNAL_IPS}"),
         "nat-postrouting": ("{ type nat hook postrouting priority 100 ; }", "jump masquerading"),
     }
+
+
+def mark_for_forwarding(network: NetworkConfig) -> tuple[str, ...]:
+    """Returns the rules that mark new connections to pods which the host's firewall should accept.
+
+    Connections from outside the cluster to a pod IP or cluster IP are not marked: the firewall decides about them.
+    """
+    ip, pods = network.family, network.cluster_cidr or network.pod_cidr
+    if not pods:
+        return ()
+    sources = f"{ip} saddr @{NODE_IPS}", f"ct status dnat ct original {ip} daddr != @{CLUSTER_IPS}"
+    return tuple(
+        f"ct state new {ip} daddr {pods} {source} meta mark set meta mark or {FORWARD_MARK}" for source in sources
+    )
 
 
 def cluster_ips_check(network: NetworkConfig) -> tuple[str, ...]:

@@ -2,7 +2,9 @@
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import replace
+from ipaddress import ip_address
 
 from kube_proxy.rules import base, ruleset
 from kube_proxy.rules.base import NetworkConfig
@@ -34,6 +36,24 @@ class ServiceRules:
         self._users: Counter[str] = Counter()
         #: Verdicts by map, key and Service: a node port may still belong to two for a moment.
         self._claims: defaultdict[str, dict[str, dict[str, str]]] = defaultdict(dict)
+        self._node_addresses = frozenset[str]()
+
+    def set_node_ips(self, addresses: frozenset[str]) -> None:
+        """Sets the hosts that may connect to pods through a firewall. Ignores host names and the other IP family."""
+        # Control-plane nodes without pods have no Node object.
+        addresses |= {endpoint.ip for port in self.ports.get("default/kubernetes", ()) for endpoint in port.endpoints}
+        if addresses == self._node_addresses:
+            return
+        self._node_addresses = addresses
+        desired = set()
+        for address in addresses:
+            with suppress(ValueError):
+                if (":" in address) == self.network.v6 and "%" not in address:
+                    desired.add(str(ip_address(address)))
+        for address in self.draft.rules.elements[base.NODE_IPS].keys() - desired:
+            self.draft.drop(base.NODE_IPS, address)
+        for address in sorted(desired):
+            self.draft.put(base.NODE_IPS, address)
 
     def limit(self, service_cidrs: tuple[str, ...]) -> None:
         """Sets the Service CIDRs, in which traffic to unallocated IPs is dropped."""

@@ -15,6 +15,7 @@ from pathlib import Path
 
 from component_base.pki import write_file
 from component_base.subprocesses import run_program
+from kubeclient.contracts.packet_marks import forward_matches
 from kubelet.entry import BRIDGE, COMMENT, NETWORK
 from kubelet.node.bridge import repair
 
@@ -75,15 +76,18 @@ async def allow_forwarding(cidrs: Sequence[str]) -> None:
         if tool is None:
             continue
         code, listed = await _run(tool, "-w", "-S", "FORWARD")
-        if code != 0 or not listed.startswith("-P FORWARD DROP"):
+        if code != 0:
             continue
-        for direction in ("-s", "-d"):
-            rule = (direction, cidr, "-m", "comment", "--comment", COMMENT, "-j", "ACCEPT")
-            code, _ = await _run(tool, "-w", "-C", "FORWARD", *rule)
+        accept = ("-m", "comment", "--comment", COMMENT, "-j", "ACCEPT")
+        for match in forward_matches(cidr) if "-P FORWARD DROP" in listed else ():
+            code, _ = await _run(tool, "-w", "-C", "FORWARD", *match, *accept)
             if code != 0:
-                code, output = await _run(tool, "-w", "-I", "FORWARD", *rule)
+                code, output = await _run(tool, "-w", "-I", "FORWARD", *match, *accept)
                 if code != 0:
-                    warn_once(f"cannot let the pods' traffic {direction} {cidr} pass: {output.strip()}")
+                    warn_once(f"cannot accept pod traffic ({' '.join(match)}): {output.strip()}")
+        # Earlier versions accepted everything towards pods.
+        if f'-A FORWARD -d {cidr} -m comment --comment "{COMMENT}"' in listed:
+            await _run(tool, "-w", "-D", "FORWARD", "-d", cidr, *accept)
 
 
 async def _run(*command: str) -> tuple[int, str]:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 
 from apimachinery import Obj
 from apimachinery.errors import tolerate
+from component_base.nft_monitor import watch_chain
 from component_base.tasks import wait_at_most
 from kinds.parts.resource_validation import is_extended
 from kubeclient.failures import failures
@@ -124,10 +125,14 @@ class NodeStatusManager:
         """Reapplies the pod network setup periodically: installing Docker or reloading a firewall blocks
         pod traffic.
         """
-        while True:
-            await self._clock.sleep(NETWORK_SECONDS)
-            if self._prepared:
-                await self._set_network(self._prepared)
+        changed = asyncio.Event()
+        async with asyncio.TaskGroup() as group:
+            group.create_task(watch_chain("filter", "FORWARD", changed.set))
+            while True:
+                await wait_at_most(NETWORK_SECONDS, changed, self._clock)
+                changed.clear()
+                if self._prepared:
+                    await self._set_network(self._prepared)
 
     async def _look(self) -> None:
         """Asks the runtime for its status, and sets up the network when the podCIDR is known."""

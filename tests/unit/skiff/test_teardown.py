@@ -76,12 +76,12 @@ def test_rules_for_our_pods_go_and_those_of_others_stay(network: list[str], tmp_
         iptables("-t", "nat", "-A", "CNI-HOSTPORT-DNAT", *ports, "-j", f"CNI-DN-{owner}")
     before = iptables("-S"), iptables("-t", "nat", "-S")
     python("import asyncio; from kubelet.node import network; asyncio.run(network.allow_forwarding(['10.244.0.0/16']))")
-    assert iptables("-S", "FORWARD").count("skiff: traffic of pods") == 2
+    assert iptables("-S", "FORWARD").count("skiff: traffic of pods") == 3
     begin = f"from skiff.cluster.host.network import *; from pathlib import Path; node = Layout.of(Path('{tmp_path}'))"
     listen = "kubelet = socket.create_server(('0.0.0.0', 10250))"
     undo = "release(node); remove(node)"
     python(f"{begin}; {undo}; claim(node); {listen}; {undo}")  # not recorded; then taken over by another node
-    assert iptables("-S", "FORWARD").count("skiff: traffic of pods") == 2
+    assert iptables("-S", "FORWARD").count("skiff: traffic of pods") == 3
     assert iptables("-t", "nat", "-S") == before[1]
     python(f"{begin}; {undo}")
     assert iptables("-S") == before[0]

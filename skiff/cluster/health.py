@@ -52,14 +52,7 @@ def inspect_cluster(node: ClusterSettings, layout: Layout, clock: Clock) -> Iter
     said = "later than all certificates" if is_right else f"{ahead / 3600:.1f} h before certificates begin"
     advice = "set the clock (`timedatectl set-ntp true`); if it was wrong when they were made, `skiff certs renew`"
     yield Finding("clock", is_right, said, advice)
-    for version, address in zip(node.versions, node.node_ips, strict=False):
-        is_kept, is_here = fallback_address.is_kept(address), has_address(address)
-        said = address if is_here else f"this host no longer has {address}, which the cluster uses"
-        if is_kept:
-            said = f"no network gives this host {address} any more, so only this host reaches its cluster there"
-        other = preflight.primary_ip(version, preflight.INNER_DEVICES)
-        advice = f"`skiff up` changes it to {other}" if other else f"{preflight.lacks(version)}; give it one"
-        yield Finding("address of this node", is_here and not is_kept, said, advice, fatal=not is_here)
+    yield from _inspect_addresses(node)
     if node.role == "worker" and worker_certificates.has_expired(layout, clock):
         advice = worker_certificates.rejoin_advice(node.node_name)
         yield Finding("identity of this node", False, "its certificate has expired", advice)
@@ -97,6 +90,20 @@ def inspect_cluster(node: ClusterSettings, layout: Layout, clock: Clock) -> Iter
         if process.name in UNPRIVILEGED and process.pid and not process.uid:
             advice = "run `skiff down`, then `skiff up` without SKIFF_SANDBOX=no"
             yield Finding(f"user of {process.name}", False, "root, without a sandbox", advice, fatal=False)
+
+
+def _inspect_addresses(node: ClusterSettings) -> Iterator[Finding]:
+    for version, address in zip(node.versions, node.node_ips, strict=False):
+        is_kept, is_here = fallback_address.is_kept(address), has_address(address)
+        said = address if is_here else f"this host no longer has {address}, which the cluster uses"
+        if is_kept:
+            said = f"no network gives this host {address} any more, so only this host reaches its cluster there"
+        other = preflight.primary_ip(version, preflight.INNER_DEVICES)
+        advice = f"`skiff up` changes it to {other}" if other else f"{preflight.lacks(version)}; give it one"
+        is_pinned = address in node.explicit_node_ips or bool(node.node_interface)
+        if is_pinned:
+            advice = "bring its interface up, or change it with `skiff up --node-ip=ADDRESS` or `--node-ip=auto`"
+        yield Finding("address of this node", is_here and not is_kept, said, advice, fatal=is_pinned or not is_here)
 
 
 def _renewal(name: str) -> str:

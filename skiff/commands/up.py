@@ -23,7 +23,7 @@ from skiff.cluster.backup.journal import check_finished
 from skiff.cluster.config import plan, settings, user_kubeconfig
 from skiff.cluster.config.settings import DEFAULT_STATE, ClusterSettings, Layout, SettingsError
 from skiff.cluster.config.user_kubeconfig import CONTEXT
-from skiff.cluster.host import preflight
+from skiff.cluster.host import cidrs, node_ip, preflight
 from skiff.cluster.phases import startup
 from skiff.cluster.pki import encryption, external_etcd
 from skiff.cluster.pki.bootstrap_tokens import parse_ttl
@@ -58,7 +58,10 @@ EXTRA_CONFIG = click.option(
     metavar="SERVICE.FLAG=VALUE",
     help="Start COMPONENT with this flag too; may be repeated. It is kept until others are given ('': none).",
 )
-NODE_IP = "IP address of this node, or one of each IP family. By default, the default route's source address."
+NODE_IP = (
+    "IP address of this node, or one of each IP family; it is waited for and never replaced. By default, or with "
+    "`auto`: the source address of the route to --server, or of the default route."
+)
 PODS = click.option(
     "--pods/--no-pods",
     default=None,
@@ -171,8 +174,7 @@ def up(
         if flags["container_runtime"] == "docker" and (socket := docker_socket(os.environ.get("DOCKER_HOST", ""))):
             given["docker_socket"] = socket
         preflight.need_root("starting a cluster needs root, for containers and network")
-        if foreground:
-            asyncio.run(startup.await_address(layout, clock))
+        asyncio.run(startup.await_address(layout, flags["node_ip"] or "", foreground, clock, progress.say))
         # The holder of the lock may be waiting for the unit or the supervisor.
         with nullcontext() if foreground or launch.is_supervised(layout) else workflow.lock(layout, progress.say):
             wanted = decide(layout, given, apiserver_port)
@@ -234,7 +236,9 @@ def decide(layout: Layout, given: dict[str, object], apiserver_port: int | None)
     alone = {"classic_tokens": bool(given.get("pods", True))}
     fields = {"node_name": os.uname().nodename.lower(), "ports": ports, "etcd_exposed": False, **alone, **given}
     wanted = ClusterSettings(**fields)  # type: ignore[arg-type]
-    merged = preflight.located(settings.merge(existing, wanted, frozenset(changed)), addresses)
+    merged = cidrs.choose(settings.merge(existing, wanted, frozenset(changed)), existing, changed, click.echo)
+    node_ip.check_reachable_from_pods(addresses, merged.pods, existing)
+    merged = node_ip.select(merged, addresses)
     if "extra_config" in given or "profile" in given or launch.stale(layout):
         check_extra_flags(merged.extra_config, plan.processes(merged, layout), launch.supervisor_pid(layout) != 0)
     if existing is None and merged.volumes_dir:

@@ -25,7 +25,8 @@ from skiff.cluster.backup.archive import KEYS, OWN_ENCRYPTION, SETTINGS, STORE, 
 from skiff.cluster.backup.journal import Move
 from skiff.cluster.config import node_state, settings
 from skiff.cluster.config.settings import ENCRYPTION, ClusterSettings, Layout, SettingsError
-from skiff.cluster.host import preflight, storage
+from skiff.cluster.host import storage
+from skiff.cluster.host.node_ip import for_restore
 from skiff.cluster.host.probe import accepts
 from skiff.cluster.membership import etcd_members
 from skiff.cluster.pki import ca_rotation, certificates, encryption, revocation, transaction
@@ -119,7 +120,7 @@ def prepare(backup: Unpacked, layout: Layout, node_ip: str, restore_keys: bool) 
     is_same_cluster = _is_same_cluster(backup, layout)
     # Another control-plane node may have written the backup, while volumes are bound to this node's name.
     config = current if current is not None and is_same_cluster else backup.config
-    config = preflight.located(config, node_ip)
+    config = for_restore(config, node_ip)
     config = msgspec.structs.replace(
         config,
         server=config.url(config.ports.apiserver),

@@ -160,6 +160,10 @@ class ClusterSettings(msgspec.Struct, frozen=True, kw_only=True):
     node_name: str
     node_ip: str = ""
     second_ip: str = ""  # this host's address of the cluster's second IP family, if it has two
+    #: The node IPs that came from --node-ip, and are never replaced.
+    explicit_node_ips: tuple[str, ...] = ()
+    #: The interface through which the node joined, unless it had the default route. A new node IP must be on it.
+    node_interface: str = ""
     role: Role = "control-plane"
     server: str = ""  # URL of the apiserver as clients of this host reach it
     service_cidr: str = "10.96.0.0/16"  # or two ranges, one of each IP family; the first one's counts for `node_ip`

@@ -15,18 +15,23 @@ from pathlib import Path
 from component_base.clock import Clock
 from component_base.hosts import has_address, outward_address
 from skiff.cluster.config.settings import SettingsError
+from skiff.cluster.host import interfaces
 
 log = logging.getLogger(__name__)
 
 #: Marks an address that is kept.
 LABEL = "lo:kept"
+#: The node IP of a cluster that is created without any network. RFC 2544 reserves it, so no real host has it.
+OFFLINE_IP = "198.19.255.1"
 POLL_SECONDS = 5.0
 ARP_IGNORE = Path("/proc/sys/net/ipv4/conf/all/arp_ignore")
 
 
-async def keep(addresses: Sequence[str], clock: Clock, move: Callable[[], Awaitable[object]] | None = None) -> None:
+async def keep(
+    addresses: Sequence[str], clock: Clock, move: Callable[[], Awaitable[object]] | None = None, interface: str = ""
+) -> None:
     """Forever, or until the host does not let it. `move` is called when the host has had another address for some
-    seconds. IPv6 addresses are left alone.
+    seconds. IPv6 addresses are left alone. If `interface` is set, only an address on it counts.
     """
     address, other = next((one for one in addresses if ":" not in one), ""), ""
     may_be_kept = True  # since an earlier start
@@ -37,10 +42,14 @@ async def keep(addresses: Sequence[str], clock: Clock, move: Callable[[], Awaita
             except SettingsError as error:
                 log.warning("%s", error)
                 return
-            before, other = other, outward_address() if may_be_kept else ""
+            before, other = other, _replacement(interface) if may_be_kept else ""
             if other and other == before and move is not None:
                 await move()
         await clock.sleep(POLL_SECONDS)
+
+
+def _replacement(interface: str) -> str:
+    return interfaces.address_of(interface) if interface else outward_address()
 
 
 def settle(address: str = "") -> bool:

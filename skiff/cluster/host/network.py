@@ -11,7 +11,7 @@ from kube_proxy.entry import PROTOCOL
 from kube_proxy.load_balancer_ips import LoadBalancerIPs
 from kubelet.entry import BRIDGE, COMMENT, NETWORK
 from skiff.cluster.config.settings import Layout, Ports
-from skiff.cluster.host import fallback_address, preflight, record
+from skiff.cluster.host import fallback_address, preflight, record, service_routes
 
 TABLES = ("ip kube-proxy", "ip6 kube-proxy", "ip network-policies", "ip6 network-policies", "bridge pod-senders")
 
@@ -42,6 +42,8 @@ def release(layout: Layout) -> None:
                     _run(program, "-w", "-t", "nat", *change)
     for v6 in (False, True):
         LoadBalancerIPs(v6).reconcile(())
+    for family, table in (("-4", "default"), ("-6", "main")):
+        _run("ip", family, "route", "flush", "table", table, "proto", str(service_routes.PROTOCOL))
     fallback_address.settle()
 
 

@@ -1,6 +1,5 @@
 """Properties of the host: name, addresses, tools, kernel settings. Only reads; `doctor` explains the results."""
 
-import ipaddress
 import os
 import shlex
 import shutil
@@ -10,12 +9,10 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-import msgspec
-
-from component_base.hosts import has_address, outward_address
+from component_base.hosts import outward_address
 from kubelet.entry import BRIDGE
 from skiff.cluster.config.plan import CNI_DIRECTORIES
-from skiff.cluster.config.settings import ClusterSettings, SettingsError
+from skiff.cluster.config.settings import SettingsError
 from skiff.cluster.host import fallback_address, runc_advisories
 
 #: tool -> the Debian package that contains it
@@ -30,7 +27,7 @@ TOOLS = {
     "CNI plugins": "containernetworking-plugins",
 }
 #: A host without a network still has their addresses. IPv4 addresses are labelled with their device.
-INNER_DEVICES = (BRIDGE, "docker0", fallback_address.LABEL)
+INNER_DEVICES = (BRIDGE, "skiff-vxlan", "skiff-wg", "docker0", "cni0", "flannel.", fallback_address.LABEL)
 CGROUPS = Path("/sys/fs/cgroup")
 CONTAINER_TOOLS = ("containerd", "containerd-shim-runc-v2", "runc", "mount", "haproxy", "CNI plugins")
 
@@ -63,28 +60,6 @@ def need_tools(pods: bool) -> None:
         )
 
 
-def located(node: ClusterSettings, given: str = "") -> ClusterSettings:
-    """The settings with an address of this host for each IP family of the cluster: one of those `given`, otherwise the
-    earlier one, otherwise the one towards the outside. Without a network, the earlier one stays. Not for event loops.
-    Raises SettingsError.
-    """
-    left, found = [one.strip() for one in given.split(",") if one.strip()], []
-    for version in node.versions:
-        named = next((one for one in left if (":" in one) == (version == 6)), "")
-        left = [one for one in left if one != named]
-        earlier = next((one for one in node.node_ips if (":" in one) == (version == 6)), "")
-        is_here = has_address(earlier) and not fallback_address.is_kept(earlier)
-        address = named or ("" if is_here else primary_ip(version, INNER_DEVICES)) or earlier or primary_ip(version)
-        if not address:
-            raise SettingsError(f"--node-ip: {lacks(version)}; give it one or name it here")
-        if address != earlier and not has_address(address):
-            raise SettingsError(f"--node-ip: this host has no address {address}; `ip address` shows those that it has")
-        found.append(str(ipaddress.ip_address(address)))
-    if left:
-        raise SettingsError(f"--node-ip: {left[0]} fits none of the pods' ranges {node.pod_cidr} (--pod-cidr)")
-    return msgspec.structs.replace(node, node_ip=found[0], second_ip="".join(found[1:]))
-
-
 def has_ipv6() -> bool:
     switch = Path("/proc/sys/net/ipv6/conf/all/disable_ipv6")
     return switch.exists() and switch.read_text().strip() == "0"
@@ -106,7 +81,8 @@ def primary_ip(version: int = 4, but: Sequence[str] = ()) -> str | None:
         for message in route.get_addr(family=socket.AF_INET if version == 4 else socket.AF_INET6):
             address = str(message.get_attr("IFA_ADDRESS"))
             is_local = address.startswith(("127.", "fe80:")) or address == "::1"
-            if not is_local and message.get_attr("IFA_LABEL") not in but:
+            interface = message.get_attr("IFA_LABEL") or socket.if_indextoname(message["index"])
+            if not is_local and not interface.startswith(tuple(but)):
                 return address
     return None
 
@@ -146,8 +122,8 @@ def inspect_host(pods: bool = True) -> list[Finding]:
     found = [Finding("root", os.geteuid() == 0, f"running as uid {os.geteuid()}", f"run as root: {as_root('up')}")]
     for tool, path in _needed(pods).items():
         found.append(Finding(tool, path is not None, path or "not found", f"apt-get install {TOOLS[tool]}"))
-    address, advice = primary_ip(), "give this host an address, or pass --node-ip"
-    found += [Finding("address", address is not None, address or "no address but loopback", advice)]
+    address, advice = primary_ip(), "a cluster works on this host alone; other nodes need a network"
+    found += [Finding("address", address is not None, address or "no address but loopback", advice, fatal=False)]
     if (CGROUPS / "cgroup.controllers").exists():
         have, version = (CGROUPS / "cgroup.controllers").read_text().split(), "v2"
     else:

@@ -18,7 +18,7 @@ from skiff.cluster.addons.manifests import CLUSTER_SETTINGS
 from skiff.cluster.backup.journal import check_finished
 from skiff.cluster.config import node_state, settings
 from skiff.cluster.config.settings import PURGE, ClusterSettings, Layout, SettingsError
-from skiff.cluster.host import directories, preflight, record, removal, storage
+from skiff.cluster.host import cidrs, directories, node_ip, preflight, record, removal, storage
 from skiff.cluster.membership import control_plane_join, etcd_members, identity, token_discovery
 from skiff.cluster.membership.token_discovery import JoinTarget, discover, invitation, server_url
 from skiff.cluster.phases import adoption, startup, teardown
@@ -68,7 +68,19 @@ class Join:
 def join_node(layout: Layout, options: JoinOptions, clock: Clock, say: Say) -> ClusterSettings:
     """Makes the host a member of the cluster, and returns the settings to start it with. Raises SettingsError."""
     run = Join(layout, options, clock, say, settings.load(layout.settings))
-    workflow.run([Phase("preflight", _preflight)], run)
+    workflow.run([Phase("preflight", _preflight), Phase("node-ip", _check_node_ip)], run)
+    node = _join(run)
+    return node_ip.select(node, options.node_ip) if options.node_ip and run.existing else node
+
+
+async def _check_node_ip(run: Join) -> None:
+    flag = run.options.node_ip or ""
+    node_ip.check_reachable_from_pods(flag, run.options.pods, run.existing)
+    await startup.await_address(run.layout, flag, False, run.clock, run.say)
+
+
+def _join(run: Join) -> ClusterSettings:
+    layout, options = run.layout, run.options
     if options.certificate_key:
         return _join_control_plane(run)
     if run.existing is None or node_state.load(layout).stage == "joining":
@@ -127,12 +139,10 @@ def _preflight(run: Join) -> None:
         raise SettingsError(
             f"this host is a worker of {existing.server}; {PURGE} must come first to make it a control-plane node"
         )
-    fixed = [("--node-name", options.node_name, existing.node_name)]
-    if existing.role == "worker":
-        fixed.append(("--node-ip", options.node_ip, ",".join(existing.node_ips)))
-    for flag, given, current in fixed:
-        if given and given != current:
-            raise SettingsError(f"{flag}: this node has {current}; {PURGE} must come first to join as {given}")
+    if (name := options.node_name) and name != existing.node_name:
+        raise SettingsError(
+            f"--node-name: this node has {existing.node_name}; {PURGE} must come first to join as {name}"
+        )
     adoption.adopt(layout)
 
 
@@ -152,7 +162,9 @@ async def _discover(run: Join) -> None:
     is_same = known == run.cluster_id if known and run.cluster_id else False
     if (run.existing or node_state.has_datastore(run.layout)) and not (is_same or _has_same_ca(run)):
         raise SettingsError(f"--ca-hash: this host belongs to another cluster; {PURGE} makes it leave")
-    run.node = await asyncio.to_thread(preflight.located, run.existing or learned, options.node_ip or "")
+    run.node = await asyncio.to_thread(node_ip.select, run.existing or learned, options.node_ip or "", target.server)
+    if run.existing is None:
+        await asyncio.to_thread(cidrs.check_joinable, run.node)
     if options.certificate_key:
         if run.keys.files["ca.crt"].encode().strip() != run.ca.strip():
             raise SettingsError("the uploaded keys are of another CA; run `skiff token create --control-plane` again")

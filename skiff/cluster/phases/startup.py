@@ -2,6 +2,7 @@
 
 import asyncio
 from collections import defaultdict
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from component_base.clock import Clock, SystemClock
@@ -12,7 +13,7 @@ from skiff.cluster import workflow
 from skiff.cluster.config import node_state, profiles, settings
 from skiff.cluster.config.plan import processes
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.host import directories, fallback_address, network, record, removal, storage, systemd
+from skiff.cluster.host import directories, fallback_address, network, node_ip, record, removal, storage, systemd
 from skiff.cluster.membership import etcd_exposure, etcd_members, identity
 from skiff.cluster.phases import adoption, post_start
 from skiff.cluster.pki import certificates
@@ -22,7 +23,6 @@ from skiff.cluster.workflow import Phase, Say
 
 START_SECONDS = 120.0
 SERVING_SECONDS = 30.0
-ADDRESS_SECONDS = 30.0
 MAX_CRASHES = 5
 
 
@@ -134,14 +134,12 @@ async def _await_components(run: Start) -> None:
     await complete(run.node, run.layout, run.clock, run.say, run.wait)
 
 
-async def await_address(layout: Layout, clock: Clock) -> None:
-    """Waits for the address of the settings, since the network may come up late at boot. If it does not appear in time,
-    the host has moved.
-    """
-    wanted = settings.load(layout.settings)
-    end = clock.monotonic() + ADDRESS_SECONDS
-    while wanted is not None and not all(map(has_address, wanted.node_ips)) and clock.monotonic() < end:
-        await clock.sleep(0.5)
+async def await_address(layout: Layout, flag: str, at_boot: bool, clock: Clock, say: Say) -> None:
+    """Waits a bounded time for the addresses of --node-ip, given now or earlier; `at_boot`, for detected ones, too."""
+    addresses: Sequence[str] = node_ip.parse(flag)
+    if not flag and (stored := settings.load(layout.settings)):
+        addresses = stored.node_ips if at_boot else stored.explicit_node_ips
+    await node_ip.wait_for(addresses, clock, say)
 
 
 async def prepare(node: ClusterSettings, layout: Layout, clock: Clock, say: Say) -> list[str]:
@@ -157,6 +155,7 @@ async def prepare(node: ClusterSettings, layout: Layout, clock: Clock, say: Say)
             say("no other control-plane node responds where it was: this one starts, and looks for them in its network")
     if not has_address(node.node_ip) and ":" not in node.node_ip:
         fallback_address.settle(node.node_ip)
+        say(f"no network interface has the node IP {node.node_ip}: for now, only this host can reach this node")
     directories.prepare(node, layout)
     settings.save(layout.settings, node)
     if node.role == "control-plane":

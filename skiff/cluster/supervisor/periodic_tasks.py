@@ -15,7 +15,7 @@ from component_base.privileges import set_oom_score_adj
 from component_base.tasks import clock_changed, first_of
 from skiff.cluster.config import schedule
 from skiff.cluster.config.settings import ClusterSettings, Layout
-from skiff.cluster.host import fallback_address
+from skiff.cluster.host import fallback_address, service_routes
 from skiff.cluster.supervisor import credential_watch
 from skiff.cluster.supervisor.control_plane_discovery import ControlPlaneDiscovery
 
@@ -31,12 +31,14 @@ def all_of(node: ClusterSettings, layout: Layout, clock: Clock, finish: bool) ->
     """The supervisor's periodic tasks; with `finish`, also the last steps of `skiff up`, which follow a supervisor's
     start.
     """
-    is_worker = node.role == "worker"
+    may_move = node.role == "worker" and all(":" in address for address in node.explicit_node_ips)
+    move = partial(finish_start, layout, clock) if may_move else None
     found = [
         renew_each_day(layout, clock),
         credential_watch.run(node, layout, clock),
         ControlPlaneDiscovery(node, layout, clock).run(),
-        fallback_address.keep(node.node_ips, clock, partial(finish_start, layout, clock) if is_worker else None),
+        fallback_address.keep(node.node_ips, clock, move, node.node_interface),
+        service_routes.maintain(node, clock),
     ]
     if finish:
         found.append(finish_start(layout, clock))

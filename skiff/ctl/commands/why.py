@@ -20,8 +20,8 @@ from skiff.ctl.printing.formats import name_of
 from skiff.ctl.session import Session
 from skiff.ctl.targets import events_of, list_if_allowed, list_objects, parse
 
-#: Who takes longer to answer listens, at least.
-_PROBE_TIMEOUT_SECONDS = 3.0
+#: Longer than the apiserver's dial timeout of 10 s, whose error tells dropped packets from a silent server.
+_PROBE_TIMEOUT_SECONDS = 13.0
 
 
 @command("why", "words")
@@ -167,7 +167,11 @@ class Diagnoser:
                 async with asyncio.timeout(_PROBE_TIMEOUT_SECONDS):
                     await self._session.client.get_bytes(path)
                 self.seen.append(f"port {port}, which answers")
-            except (StatusError, TimeoutError) as error:
+            except TimeoutError:
+                await self._tell(f"no response from port {port} within {_PROBE_TIMEOUT_SECONDS:.0f} s", about, place)
+            except StatusError as error:
+                if "services/proxy" in str(error):
+                    self.seen.append(f"port {port} (which you may not probe)")
                 await self._tell(str(error) if "dial tcp" in str(error) else "", about, place)
 
     async def _events(self, obj: Obj) -> list[Obj]:

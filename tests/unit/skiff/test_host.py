@@ -11,7 +11,7 @@ from component_base.hosts import has_address
 from cri_shim import settings as shim
 from cri_shim.oci import apparmor_profile
 from skiff.cluster.config.settings import ClusterSettings, SettingsError
-from skiff.cluster.host import preflight
+from skiff.cluster.host import node_ip, preflight
 from skiff.cluster.supervisor.status import is_running
 
 FEATURES = '{"linux": {"mountExtensions": {"idmap": {"enabled": true}}}}'
@@ -47,7 +47,7 @@ def test_a_cluster_keeps_its_address_while_the_host_has_it_and_moves_with_the_ho
     monkeypatch.setattr(preflight, "primary_ip", {4: here, 6: None}.get)
 
     def address(given: str, stored: str) -> str:
-        return preflight.located(ClusterSettings(node_name="n", node_ip=stored), given).node_ip
+        return node_ip.select(ClusterSettings(node_name="n", node_ip=stored), given).node_ip
 
     assert address("", "127.0.0.2") == "127.0.0.2"
     assert address("", elsewhere) == here
@@ -57,9 +57,9 @@ def test_a_cluster_keeps_its_address_while_the_host_has_it_and_moves_with_the_ho
     with pytest.raises(SettingsError, match="--node-ip: ::1 fits none of the pods' ranges"):
         address("::1", here)
     two = ClusterSettings(node_name="n", service_cidr="fd00:1::/112", pod_cidr="fd00:2::/56,10.244.0.0/16")
-    assert preflight.located(two, f"{here},::1").node_ips == ("::1", here)
+    assert node_ip.select(two, f"{here},::1").node_ips == ("::1", here)
     with pytest.raises(SettingsError, match="this host has no IPv6 address but loopback"):
-        preflight.located(two, here)
+        node_ip.select(two, here)
     monkeypatch.setattr(preflight, "primary_ip", lambda *_: None)
     assert address("", elsewhere) == elsewhere, "a laptop without a network"
 

@@ -1,0 +1,44 @@
+"""Lets a host without a default route reach cluster IPs.
+
+The kernel needs a route to a cluster IP before nftables can translate it. No packet follows these routes.
+"""
+
+import logging
+import subprocess
+
+from component_base.clock import Clock
+from component_base.hosts import has_address, source_towards
+from skiff.cluster.config.settings import ClusterSettings, ranges
+from skiff.cluster.host import interfaces
+
+log = logging.getLogger(__name__)
+
+#: Marks these routes. kube-proxy would delete routes with its own number.
+PROTOCOL = 158
+POLL_SECONDS = 5.0
+
+
+async def maintain(node: ClusterSettings, clock: Clock) -> None:
+    """Adds a route to each Service CIDR whenever the host has none, until cancelled."""
+    logged: set[str] = set()
+    while True:
+        errors = ensure(node)
+        for error in errors - logged:
+            log.warning("this host cannot reach cluster IPs: %s", error)
+        logged = errors
+        await clock.sleep(POLL_SECONDS)
+
+
+def ensure(node: ClusterSettings) -> set[str]:
+    """Adds the missing routes, and returns the errors."""
+    errors = set()
+    for cidr, address in zip(ranges(node.service_cidr), node.node_ips, strict=False):
+        if source_towards(str(cidr[1])) or not has_address(address):
+            continue
+        # The table `default` is consulted last. IPv6 has no such table, and rejects what is routed to loopback.
+        where = ("lo", "table", "default") if cidr.version == 4 else (interfaces.interface_of(address),)
+        command = ["ip", "route", "add", str(cidr), "dev", *where, "src", address, "proto", str(PROTOCOL)]
+        result = subprocess.run(command, capture_output=True, text=True, check=False)
+        if result.returncode:
+            errors.add(f"{' '.join(command)}: {result.stderr.strip()}")
+    return errors

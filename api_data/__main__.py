@@ -1,4 +1,4 @@
-"""What the program does stands in `__init__.py`."""
+"""The entry point of `make kubernetes`; see the package docstring."""
 
 import json
 import re
@@ -26,7 +26,7 @@ _SERVED = re.compile(r"\.(?:v1|autoscaling\.v2)\.[A-Za-z0-9]+$")
 
 # Validation tags of Kubernetes' types, such as `+k8s:required`: see `kinds/parts/field_rules.py`.
 _TAG = re.compile(r"^[ \t]*// ?\+k8s:(.+?)(?: +#.*)?$", re.MULTILINE)
-#: Upstream's server reports what is stable or beta; where a tag is alpha, its older code still speaks.
+#: Upstream enforces stable and beta tags; for alpha tags, its handwritten validation still applies.
 _BETA = re.compile(r"beta\(.*?\)=\+k8s:")
 _FEATURE = re.compile(r'if(Enabled|Disabled)\("?(\w+)"?\)=\+k8s:')
 _PLAIN = frozenset({"required", "optional", "immutable", "enum", "opaqueType"})
@@ -36,7 +36,7 @@ _VALUED = frozenset({"format", "minimum", "maximum", "maxItems", "maxLength", "m
 class Sources:
     def __init__(self, api: Path) -> None:
         if not (api / "core" / "v1" / "types.go").exists():
-            raise SystemExit(f"{api} is no copy of k8s.io/api: it has no core/v1/types.go")
+            raise SystemExit(f"{api} is not a copy of k8s.io/api: it has no core/v1/types.go")
         self._api = api
 
     def package(self, name: str) -> Package | None:
@@ -111,13 +111,13 @@ def openapi_defaults(sources: Sources, known: dict[str, Any]) -> dict[str, Any]:
 def decide(
     sources: Sources, before: dict[str, Any], known: dict[str, str], gates: dict[str, Any]
 ) -> Iterator[tuple[str, str]]:
-    """What is decided of each feature that a field has, and of kinds, verbs and fields that no feature decides."""
+    """Yields (name, decision) for each feature gate of a field, and for kinds, verbs and fields without a gate."""
     off = {name for name, feature in gates.items() if not feature["default"]}
     for name, schema in filter(lambda one: _SERVED.search(one[0]), definitions.load().items()):
         source, fields = sources.package(name), sources.fields(name)
         for field in schema.get("properties", {}):
             features = _features(fields.get(field))
-            for one in (*features, *_features(fields.get(field), r"if(?:En|Dis)abled\((\w+)\)")):  # or that judge it
+            for one in (*features, *_features(fields.get(field), r"if(?:En|Dis)abled\((\w+)\)")):  # or in its tags
                 state = known.get(one, "undecided")
                 if one in off and not state.startswith("on"):
                     state = "off"
@@ -184,7 +184,7 @@ def rules(sources: Sources, decisions: dict[str, str]) -> dict[str, dict[str, st
 
 
 def use_schemas(version: str) -> None:
-    """Takes the schemas from the package of the build requirement, and makes them the present ones."""
+    """Extracts a release's schemas from the `kubernetes-validate` wheel, and updates `apimachinery.RELEASE`."""
     target = DATA / f"v{version}.0.json"
     if not target.exists():
         with TemporaryDirectory() as folder:

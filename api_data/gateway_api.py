@@ -1,4 +1,4 @@
-"""The kinds of the Gateway API: `python -m api_data.gateway_api FOLDER`, where FOLDER is `config/crd/standard` of a
+"""The kinds of the Gateway API: `python -m api_data.gateway_api DIR`, where DIR is `config/crd/standard` of a
 release's sources. Writes `skiff/cluster/addons/gateway_api.json`.
 
 Types, limits, defaults, patterns and CEL rules stay as they are. Descriptions and messages are left out, and the lines
@@ -14,7 +14,7 @@ from typing import Any
 import yaml
 
 TARGET = Path(__file__).resolve().parent.parent / "skiff" / "cluster" / "addons" / "gateway_api.json"
-#: What the policy against other releases says.
+#: The message of the admission policy that denies CRDs of other releases.
 REFUSAL = "older or experimental definitions would replace those of skiff; first run: skiff addons disable gateway"
 
 
@@ -43,5 +43,5 @@ def main(folder: str) -> None:
 
 if __name__ == "__main__":
     if len(sys.argv) != 2:
-        raise SystemExit("usage: python -m api_data.gateway_api FOLDER")
+        raise SystemExit("usage: python -m api_data.gateway_api DIR")
     main(sys.argv[1])

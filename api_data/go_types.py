@@ -84,7 +84,9 @@ class Package:
                     yield field.name, sorted(set(values))
 
     def default(self, field: GoField, schema: dict[str, Any], referred: dict[str, Any]) -> Any:
-        """What documents of OpenAPI 3 say: the marker, else the zero value of what is always there; None for none."""
+        """Returns a field's OpenAPI 3 default: its `+default` marker, else the zero value if it is always written, else
+        None.
+        """
         if marked := re.search(r"\+default=(?:ref\((\w+)\)|(.+))", field.comment):
             return self.constant(marked[1]) if marked[1] else json.loads(marked[2])
         if field.kind.startswith(("*", "[", "map[")) or field.kind.endswith("RawExtension"):

@@ -1,6 +1,6 @@
 """Caches results for objects with equal contents, such as the replicas of one template.
 
-Of a hundred pods of one template, all specs are as valid as one, and their writer owns the same fields. Results are
+All pods of one template have the same validation result and the same managed fields. Results are
 kept under a digest of the part of the object on which they depend, which costs a hundredth of computing them again.
 """
 

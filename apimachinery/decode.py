@@ -45,7 +45,7 @@ class Decoded(Struct):
     obj: dict[str, Any]
     unknown: list[str] = []
     duplicates: list[str] = []
-    #: Fields that were sent empty and are stored as null, with their places. The client still owns them.
+    #: Fields that were sent empty and are stored as null, with their paths. The client still owns them.
     emptied: Sequence[tuple[LinkedPath, Any]] = ()
 
     @property
@@ -68,7 +68,7 @@ def parse(data: bytes, content_type: str) -> tuple[Any, list[str]]:
 
 
 def decode(info: HasGroupVersionKind, data: bytes, content_type: str = JSON) -> Decoded:
-    """Decodes the body of a request for `info`'s kind. Raises StatusError 400, in upstream's words."""
+    """Decodes the body of a request for `info`'s kind. Raises StatusError 400, with upstream's message."""
     if PROTOBUF in content_type:
         return _decode_protobuf(info, data)
     try:

@@ -82,7 +82,7 @@ def quote(text: str) -> str:
 
 
 def to_json(value: Any, in_order: bool = False) -> str:
-    """Compact JSON as Go writes it, with `<`, `>` and `&` escaped; `in_order` sorts maps by their keys."""
+    """Compact JSON as Go writes it, with `<`, `>` and `&` escaped; `sort_keys` sorts maps by their keys."""
     text = json.dumps(value, ensure_ascii=False, separators=(",", ":"), default=str, sort_keys=in_order)
     return text.replace("<", "\\u003c").replace(">", "\\u003e").replace("&", "\\u0026")
 
@@ -118,7 +118,7 @@ class Path:
         return ((self.index(index), one) for index, one in enumerate(listed or ()))
 
     def each(self, holder: Mapping[str, Any], field: str) -> Iterator[tuple[Path, Any]]:
-        """Yields (path, item) for each item of the list or map `holder[field]`, where `holder` is at this path."""
+        """Yields (path, item) for each item of the list or map `obj[field]`, where `obj` is at this path."""
         return self.child(field).items(listed) if (listed := holder.get(field)) else iter(())
 
     def __str__(self) -> str:
@@ -166,7 +166,7 @@ class FieldError(Struct, frozen=True):
         return f"{self.path}: {self.body()}"
 
 
-#: What rules return, or yield one by one.
+#: The return type of validators: a list or a generator.
 Errors = Iterable[FieldError]
 #: The same for warnings, which begin with the path of a field.
 Warnings = Iterable[str]

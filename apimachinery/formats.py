@@ -77,14 +77,15 @@ def nanoseconds(text: str) -> int:
         for amount, unit in _AMOUNT.findall(text):
             if len(amount.lstrip("0")) > 19 or int(amount) >= 1 << 63:
                 raise
-            found += [int(amount) * size for size in [_unit(unit.lower())] if size]
+            if size := _unit(unit.lower()):
+                found.append(int(amount) * size)
         if not found:
             raise
         return sum(found)
 
 
 def _unit(text: str) -> int:
-    """0 for words that are no unit."""
+    """Returns the length of a unit, or 0 if it is unknown."""
     return next((size for spelled, size in _UNITS.items() if text in spelled or text.startswith(spelled[-1])), 0)
 
 

@@ -40,7 +40,7 @@ def _step(path: str, place: int) -> tuple[Step | None, int]:
         return None, len(path)
     if begin.startswith(".["):
         return None, place + 1
-    if begin.startswith("..") and path[place + 2 : place + 4] != "..":  # each more would multiply what is found
+    if begin.startswith("..") and path[place + 2 : place + 4] != "..":  # repeated descents multiply the matches
         return _deep, place + (2 if begin in ("..[", "...") else 1)
     if begin.startswith((".*", "[*]")):
         return _wildcard, place + (2 if begin[0] == "." else 3)
@@ -60,7 +60,7 @@ def _step(path: str, place: int) -> tuple[Step | None, int]:
         bounds = [None if one is None else int(one) for one in (start, stop, stride)]
         part = slice(*bounds)
         return lambda values: [one for value in values if isinstance(value, list) for one in value[part]], match.end()
-    raise ValueError(f"{path!r} is no JSONPath from {path[place:]!r} on: write fields as .name or ['name']")
+    raise ValueError(f"invalid JSONPath {path!r} at {path[place:]!r}: write fields as .name or ['name']")
 
 
 def _field(name: str) -> Step:

@@ -23,7 +23,7 @@ ALL_METADATA = (
     *("name", "generateName", "namespace", "uid", "resourceVersion", "creationTimestamp", "deletionGracePeriodSeconds"),
 )
 BY_NAME = Selectable()
-#: For `Kind.generation`: every field counts, even an empty one.
+#: For `Kind.generation_fields`: every field counts, even an empty one.
 EVERY_FIELD = ("*",)
 
 
@@ -42,7 +42,8 @@ class Rules:
     name: Callable[[str], list[str]] = names.dns1123_subdomain
     create: CreateRule = nothing
     update: UpdateRule | None = None
-    #: The short names of types within the object -> what `kinds/parts/field_rules.py` cannot say about them.
+    #: Short type name -> handwritten validator, for what the declarative rules of `kinds/parts/field_rules.py` cannot
+    #: express.
     parts: Mapping[str, Callable[[Any, Path], Errors]] = field(default_factory=dict)
     create_on_update: bool = True
     meta_on_update: bool = False
@@ -67,7 +68,7 @@ class Kind:
 
     #: Its resources, a line for each served version, the preferred one first: see `kinds/resources.py`.
     resources: str = ""
-    #: Fills in what an object leaves out.
+    #: Sets defaults.
     defaults: Callable[[Obj], None] | None = None
     #: version -> its defaults, where they differ.
     older_defaults: Mapping[str, Callable[[Obj], None]] = field(default_factory=dict)
@@ -78,11 +79,11 @@ class Kind:
     #: version has another one.
     first_status: Obj | None = None
     older_first_status: Mapping[str, Obj] = field(default_factory=dict)
-    #: The top-level fields whose change makes a new generation.
+    #: The top-level fields whose change increments metadata.generation.
     generation: tuple[str, ...] | None = None
     #: The generation of new objects; 0: none.
     first_generation: int = 1
-    #: What makes a new generation besides these fields.
+    #: Returns an additional value whose change increments the generation.
     also_counts: Callable[[Obj], Any] | None = None
     #: Changing a feature-gated field (see `dropped.json`) increments the generation, although it is not stored.
     counts_disabled: bool = False
@@ -92,7 +93,7 @@ class Kind:
     #: (object, stored object, None for a new one): removes fields whose change still makes a new generation.
     trim: Callable[[Obj, Obj | None], None] | None = None
     status_update: Change | None = None
-    #: subresource -> the change that a write through it makes, if that is not the whole object's or the status'.
+    #: Subresource other than status -> the hook that prepares a write to it.
     through: Mapping[str, Change] = field(default_factory=dict)
     #: Metadata that a write of the status does not change.
     kept_by_status: tuple[str, ...] = ()
@@ -128,7 +129,7 @@ class Kind:
     named_by_prefix: bool = False
     #: The server records the requesting user in the spec of a new object, since others rely on it.
     names_requester: bool = False
-    #: Has selectors of devices, whose validation takes long.
+    #: Has CEL device selectors, which are slow to validate.
     is_slow_to_judge: bool = False
     #: The group that errors name, if it is another one than the object's.
     group_in_errors: str | None = None

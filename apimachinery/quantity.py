@@ -148,7 +148,7 @@ def _suffix(suffix: str) -> tuple[int, int, str]:
         except ValueError:
             raise ValueError(_WRONG_SUFFIX) from None
         if exponent > _MAX_EXPONENT:
-            raise ValueError(f"{_WRONG_SUFFIX}: exponents end at {_MAX_EXPONENT}")
+            raise ValueError(f"{_WRONG_SUFFIX}: the maximum exponent is {_MAX_EXPONENT}")
         return 10, max(exponent, -_MAX_EXPONENT), DECIMAL_EXPONENT
     raise ValueError(_WRONG_SUFFIX)
 
@@ -199,6 +199,6 @@ empty_at_rest(_parse.cache_clear)
 
 def canonical(text: str | int | float) -> str:
     """Returns the canonical string in which a quantity is stored. Raises ValueError if it is invalid."""
-    if len(stored := str(Quantity.parse(text))) > _MAX_LENGTH:  # it may have grown, and then nobody could read it
+    if len(stored := str(Quantity.parse(text))) > _MAX_LENGTH:  # a longer form could not be parsed again
         raise ValueError(_WRONG_FORMAT)
     return stored

@@ -69,7 +69,7 @@ class ResourceInfo:
     storage_group: str = ""
     storage_version: str = ""
     etcd_prefix: str = ""
-    #: The definition of a custom resource; None for built-in ones.
+    #: The CRD version of a custom resource; None for built-in ones.
     custom: CustomKind | None = None
     strategy: Kind = PLAIN
     #: For an alpha or beta version of a stable kind: the version used for admission and validation.

@@ -52,10 +52,10 @@ class Selectable:
     aliases: Mapping[str, str] = field(default_factory=dict)
     #: The version has field names of its own: only aliases are accepted.
     only_aliases: bool = False
-    #: False for cluster-scoped kinds that refuse `metadata.namespace`; others accept it, and it matches nothing.
+    #: False for cluster-scoped kinds that reject `metadata.namespace`; others accept it, and it matches nothing.
     knows_namespace: bool = True
-    #: The fields are not kept but read whenever a selector asks: in a busy hour there are thousands of Events, almost
-    #: none of which is ever selected, and the fields took as much memory as the objects.
+    #: Extract the fields per request instead of caching them: a busy hour brings thousands of Events, hardly any is
+    #: ever selected, and the fields took as much memory as the objects.
     is_read_when_asked: bool = False
     #: The error for an unknown name.
     complaint: str = "field label not supported: {name}"

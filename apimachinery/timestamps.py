@@ -33,7 +33,7 @@ def _format(second: float) -> str:
     return moment.strftime("%Y-%m-%dT%H:%M:%SZ") if moment.year >= 1000 else moment.isoformat()[:19] + "Z"
 
 
-empty_at_rest(_format.cache_clear)  # few texts, but made at busy times, each keeps the megabyte around it
+empty_at_rest(_format.cache_clear)  # few strings, but each can pin a megabyte allocated under load
 
 
 def format_micro(now: float) -> str:
@@ -74,7 +74,7 @@ def parse(text: str) -> float:
 
 
 def parse_or(text: object, otherwise: float) -> float:
-    """The time in a field, or `otherwise` if the field is absent or unreadable."""
+    """The time in a field, or `default` if the field is absent or unreadable."""
     if not isinstance(text, str) or not text:
         return otherwise
     try:

@@ -10,11 +10,11 @@ _BROKEN = re.compile(r"[\x00-\x1f\x7f]|%(?![0-9a-fA-F]{2})")
 def parts(text: str, may_be_relative: bool = False) -> SplitResult:
     """Parses and validates an absolute URL or path; with `may_be_relative`, also a relative URL. Raises ValueError."""
     if _BROKEN.search(text.partition("?")[0]) or not text.isprintable():
-        raise ValueError("a URL has no control characters, and no percent sign but in escapes")
+        raise ValueError("invalid control character or percent escape in URL")
     found = urlsplit(text)
     _ = found.port  # raises ValueError unless it is a number
     if " " in found.netloc:
-        raise ValueError("a host has no blanks")
+        raise ValueError("invalid space in host name")
     if not (found.scheme or text.startswith("/") or may_be_relative):
-        raise ValueError("it is neither an absolute URL nor an absolute path")
+        raise ValueError("must be an absolute URL or an absolute path")
     return found

@@ -4,8 +4,8 @@ import gc
 
 from component_base.listening.listener import listen
 
-# What is imported stays, and requests leave almost nothing that only the collector could free. With Python's threshold
-# of 700 it would take a fifth of the start; with 10,000, a twentieth of the time among 5000 nodes.
+# Imported modules are long-lived, and requests create few reference cycles. With Python's GC threshold of 700,
+# collection would take 20% of startup; with 10,000, 5% of the time in a 5000-node cluster.
 gc.set_threshold(50_000)
 
 import asyncio
@@ -30,7 +30,7 @@ from component_base.tasks import first_of, run_service, run_until, spawn
 from serving import component_flags
 from serving.http_server import HttpsServer
 
-#: How long clients with open watches get to leave before the process ends.
+#: Grace period for clients with open watches before the process exits.
 STOP_SECONDS = 2.0
 #: The same for an additional worker that is scaled down, which may carry exec sessions. A second signal stops it.
 WORKER_DRAIN_SECONDS = 4 * 3600.0
@@ -39,7 +39,7 @@ WORKER_DRAIN_SECONDS = 4 * 3600.0
 async def serve(chosen: options.Options, worker: Worker, most: int, stop: asyncio.Event) -> int:
     """Runs one worker process until `stop` is set, and returns its exit code.
 
-    `most` is the maximum number of workers, including the first, which starts the others.
+    `max_workers` is the maximum number of workers, including the first, which starts the others.
     """
     clock = SystemClock()
     try:
@@ -90,7 +90,7 @@ async def serve(chosen: options.Options, worker: Worker, most: int, stop: asynci
                 others = workers.WorkerPool(replace(worker, listener=listener.fileno()), most, clock)
                 background.append(keeping := spawn(run_until(stop, others.keep()), "keep workers"))
         await stop.wait()
-        if answering is not None:  # the next worker with this number may come before all of this one's clients are gone
+        if answering is not None:  # a new worker may reuse this index before this one has drained
             answering.cancel()
         await assembly.stopping()
         await clock.sleep(values["shutdown-delay-duration"])

@@ -205,7 +205,7 @@ class ServerComponents:
                 async with asyncio.timeout(PROBE_SECONDS):
                     await self._etcd.range(b"/registry/health", count_only=True)
             except (RpcError, TimeoutError) as error:
-                return f"the store does not answer: {str(error) or 'too late'}"
+                return f"etcd is not responding: {str(error) or 'timed out'}"
             return ""
 
         async def informed() -> str:
@@ -227,27 +227,27 @@ class ServerComponents:
         publish(registry.feed.times.told(registry.catalog.stored))
         publish(metrics.told(asyncio.get_running_loop(), self._etcd, registry.feed, registry.services))
         self._encryption.on_keys = registry.feed.read_again
-        running = [spawn(self._follow(), "follow the store"), spawn(registry.feed.tidy(), "drop old changes")]
-        running.append(spawn(self._encryption.run(), "follow the encryption keys"))
-        running += [spawn(work(), "follow the manifests of admission") for work in self._admitting.background]
+        running = [spawn(self._follow(), "watch etcd"), spawn(registry.feed.tidy(), "drop old changes")]
+        running.append(spawn(self._encryption.run(), "reload the encryption config"))
+        running += [spawn(work(), "reload admission manifests") for work in self._admitting.background]
         if self._issuers is not None:
-            running.append(spawn(self._issuers.run(), "follow the issuers of tokens"))
+            running.append(spawn(self._issuers.run(), "reload the authentication config"))
         if self._authorizer.configured is not None:
-            running.append(spawn(self._authorizer.configured.run(), "follow the authorizers"))
+            running.append(spawn(self._authorizer.configured.run(), "reload the authorization config"))
         running.append(spawn(ClusterRoleAggregationController(registry.objects, self._clock).run(), "aggregate roles"))
         running += self._aggregation.start(self._worker.is_first)
         running += self._flows.start(self.ready, self._worker.is_first)
-        running.append(spawn(self._keeper.run(), "keep CustomResourceDefinitions"))
+        running.append(spawn(self._keeper.run(), "reconcile CRDs"))
         if self._worker.is_first and (interval := self._chosen.values["etcd-compaction-interval"]):
-            running.append(spawn(run_compactor(self._etcd, self._clock, interval), "compact the store"))
+            running.append(spawn(run_compactor(self._etcd, self._clock, interval), "compact etcd"))
         if self._worker.is_first:
             keeping = bootstrap.resync_forever(self._chosen.values, registry.objects, self._clock)
-            running.append(spawn(keeping, "keep the cluster's own objects"))
+            running.append(spawn(keeping, "resync bootstrap objects"))
             presence = IdentityLeaseController(registry.objects, self._clock, socket.gethostname())
-            running.append(spawn(_after(self.ready, presence.keep()), "keep this apiserver's Lease"))
-            # This may free the address of the Service kubernetes, for which the start waits.
+            running.append(spawn(_after(self.ready, presence.keep()), "renew the identity Lease"))
+            # The repair may free the `kubernetes` Service's cluster IP, which startup waits for.
             checked = self._post_start.steps[health.ADDRESSES]
-            running.append(spawn(_after(checked, self._upkeep.run()), "keep the addresses of Services"))
+            running.append(spawn(_after(checked, self._upkeep.run()), "repair Service allocations"))
         checks = self._health.checks
         checks |= self._post_start.checks(running, self._worker.is_first)
         checks["shutdown"] = checks.pop("shutdown")  # upstream lists it last
@@ -261,7 +261,7 @@ class ServerComponents:
         await self._registry.feed.ready.wait()
 
     async def bootstrap(self, port: int, are_there: bool = False) -> None:
-        """Creates the bootstrap objects, retrying until it succeeds. `are_there` means that etcd already has them."""
+        """Creates the bootstrap objects, retrying until it succeeds. `already_exist` means that etcd has them."""
         done = self._post_start.steps
         while True:
             try:
@@ -275,8 +275,8 @@ class ServerComponents:
                     done[health.SERVICE].set()
                     await done[health.REGISTERED].wait()
                 break
-            except* Exception as group:  # noqa: BLE001 - a cluster without its roles is of no use: never give up
-                log.warning("creating the cluster's own objects: %s; trying again", group.exceptions[0])
+            except* Exception as group:  # noqa: BLE001 - the cluster is unusable without its roles: retry forever
+                log.warning("failed to create bootstrap objects: %s; retrying", group.exceptions[0])
             await self._clock.sleep(BOOTSTRAP_RETRY_SECONDS)
         self.ready.set()
         if self._worker.is_first:
@@ -317,7 +317,7 @@ class Registry:
         write_strategy.switched_on.update(name for name, is_on in chosen.values["feature-gates"].items() if is_on)
         self.catalog = Catalog(chosen.resources)
         self.feed = Reflector(etcd, clock)
-        for info in (*RESOURCES, *chosen.resources):  # some are needed here even if no client may ask for them
+        for info in (*RESOURCES, *chosen.resources):  # some are needed internally even if they are not served
             if info.is_stored:
                 self.feed.cache(info)
         publish(partial(metrics.families, self.catalog, self.feed))

@@ -46,7 +46,7 @@ CONCURRENCY = 32  # roles in flight: enough to share fdatasyncs, few enough to l
 async def run(values: Values, objects: Objects, are_there: bool = False) -> None:
     """Creates the system namespaces, RBAC policy, flow control objects, PriorityClasses and authentication ConfigMap.
 
-    `values` holds the authentication flags. May be called before the caches are filled. `are_there` means that etcd was
+    `values` holds the authentication flags. May be called before the caches are filled. With `already_exist`, etcd was
     preloaded with all objects that do not depend on flags.
     """
     for plural in ("roles", "clusterroles", "rolebindings", "clusterrolebindings"):
@@ -62,7 +62,7 @@ async def run(values: Values, objects: Objects, are_there: bool = False) -> None
 
 
 async def _publish_trust(values: Values, objects: Objects) -> None:
-    """Extension servers read here which client certificates and proxies this apiserver trusts."""
+    """Publishes the trusted client CAs and front-proxy settings in a ConfigMap for extension API servers."""
     trust = await asyncio.to_thread(trust_data, values)
     if not trust:
         return
@@ -90,7 +90,7 @@ async def resync_forever(values: Values, objects: Objects, clock: Clock) -> None
                 await objects.ensure(require("v1", "namespaces"), namespace(name))
             await _publish_trust(values, objects)
         except (StatusError, OSError) as error:
-            log.warning("keeping the cluster's own namespaces and authorities: %s; trying again", error)
+            log.warning("failed to sync system namespaces and client CAs: %s; retrying", error)
 
 
 async def ensure_priority_class(objects: Objects, name: str, value: int, description: str) -> None:
@@ -113,7 +113,7 @@ def _with_trust(current: Obj, data: dict[str, str]) -> Obj | None:
         if key.endswith("client-ca-file"):
             after[key] = before[key] if data[key].strip() in before[key] else before[key].rstrip() + "\n" + data[key]
         else:
-            with suppress(ValueError, TypeError):  # somebody has written nonsense there, which is replaced
+            with suppress(ValueError, TypeError):  # a malformed value is overwritten
                 named = dict.fromkeys([*json.loads(before[key]), *json.loads(data[key])])
                 after[key] = json.dumps(list(named), separators=(",", ":"))
     return None if after == before else {**current, "data": after}

@@ -32,7 +32,7 @@ class ReloadableFile:
     """
 
     def __init__(self, flag: str, path: str, subject: str, clock: Clock, **labels: str) -> None:
-        """`subject` is upstream's word in the metrics, such as encryption; `labels` are theirs.
+        """`subject` is part of the metric names, such as "encryption"; `labels` are metric labels.
 
         Raises OSError, or ValueError if the file is empty.
         """
@@ -51,7 +51,7 @@ class ReloadableFile:
         return orjson.dumps({one.name: text for one in files if (text := one.read_text(errors="replace"))})
 
     def first(self, use: Callable[[bytes], T]) -> T:
-        """Returns `use(content)` for the initial load. Adds the flag and path to any ValueError."""
+        """Returns `apply(content)` for the initial load. Adds the flag and path to any ValueError."""
         try:
             return use(self.content)
         except ValueError as error:
@@ -61,17 +61,15 @@ class ReloadableFile:
         return ValueError(f"--{self._flag}: {self._path}: {why}")
 
     async def run(self, use: Callable[[bytes], Awaitable[None]]) -> None:
-        """Calls `use` with the new content on each change, forever. On ValueError the previous content
-        stays in effect.
-        """
+        """Calls `apply` with the new content on each change, forever. On ValueError the old content stays in effect."""
         changed = asyncio.Event()
         with contextlib.ExitStack() as stack:
-            with contextlib.suppress(OSError):  # the host has only so many watches: then a minute has to do
+            with contextlib.suppress(OSError):  # out of inotify watches: fall back to polling
                 directory = self._path if self._path.is_dir() else self._path.parent
                 stack.enter_context(watched(directory, changed.set))
             while True:
                 await wait_at_most(POLL_SECONDS, changed, self._clock)
-                await self._clock.sleep(DEBOUNCE_SECONDS)  # who replaces a file may remove it first
+                await self._clock.sleep(DEBOUNCE_SECONDS)  # a file may be deleted before it is replaced
                 changed.clear()
                 await self.look(use)
 
@@ -83,12 +81,12 @@ class ReloadableFile:
                 return
             await use(content)
         except (OSError, ValueError) as error:
-            log.error("%s; the earlier content stays in use", self.refusal(error))
+            log.error("%s; keeping the previous configuration", self.refusal(error))
             self._note("failure")
             return
         self.content = content
         self._note("success")
-        log.info("--%s: %s was read again", self._flag, self._path)
+        log.info("--%s: reloaded %s", self._flag, self._path)
 
     def _note(self, status: str = "") -> None:
         (reloads, last, info), mine = self._metrics, self._labels
@@ -108,7 +106,7 @@ def _hash(data: bytes) -> str:
 def _metrics(subject: str, labels: tuple[str, ...]) -> tuple[Counter, Gauge, Gauge]:
     begin, labels = f"apiserver_{subject}_config_controller_", (*labels, "apiserver_id_hash")
     return (
-        Counter(f"{begin}automatic_reloads_total", "How often it was read again after a change", ("status", *labels)),
-        Gauge(f"{begin}automatic_reload_last_timestamp_seconds", "When that was", ("status", *labels)),
-        Gauge(f"{begin}last_config_info", "The hash of what is in use", (*labels, "hash")),
+        Counter(f"{begin}automatic_reloads_total", "Automatic configuration reloads by status", ("status", *labels)),
+        Gauge(f"{begin}automatic_reload_last_timestamp_seconds", "Time of the last reload", ("status", *labels)),
+        Gauge(f"{begin}last_config_info", "Hash of the active configuration", (*labels, "hash")),
     )

@@ -13,7 +13,7 @@ from component_base import sli_metrics
 log = logging.getLogger(__name__)
 
 KINDS = ("healthz", "livez", "readyz")
-#: Returns "" if all is well, otherwise what is wrong.
+#: Returns "" if healthy, otherwise an error message.
 Check = Callable[[], Awaitable[str]]
 #: A check's result during startup. It is not an error: clients poll it to learn when the server is ready.
 UNFINISHED = "not finished"
@@ -80,27 +80,27 @@ async def ping() -> str:
     return ""
 
 
-_FOLLOWS = "follow the store"
-_LEASE = "keep this apiserver's Lease"
+_FOLLOWS = "watch etcd"
+_LEASE = "renew the identity Lease"
 #: Background tasks: name of the check -> name of the task.
 TASKS = {
     "start-apiserver-admission-initializer": _FOLLOWS,
     "generic-apiserver-start-informers": _FOLLOWS,
     "priority-and-fairness-config-consumer": "lend seats",
     "start-apiextensions-informers": _FOLLOWS,
-    "start-apiextensions-controllers": "keep CustomResourceDefinitions",
+    "start-apiextensions-controllers": "reconcile CRDs",
     "crd-informer-synced": _FOLLOWS,
-    "start-system-namespaces-controller": "keep the cluster's own objects",
+    "start-system-namespaces-controller": "resync bootstrap objects",
     "start-kube-apiserver-identity-lease-controller": _LEASE,
     "start-kube-apiserver-identity-lease-garbage-collector": _LEASE,
     "start-legacy-token-tracking-controller": _LEASE,
     "storage-readiness": _FOLLOWS,
     "start-kube-aggregator-informers": _FOLLOWS,
-    "apiservice-status-local-available-controller": "watch over APIServices",
-    "apiservice-status-remote-available-controller": "watch over APIServices",
+    "apiservice-status-local-available-controller": "check APIService availability",
+    "apiservice-status-remote-available-controller": "check APIService availability",
     "apiservice-registration-controller": _FOLLOWS,
     "apiservice-discovery-controller": "read the discovery of APIServices",
-    "kube-apiserver-autoregistration": "keep our own APIServices",
+    "kube-apiserver-autoregistration": "register local APIServices",
 }
 #: Steps that run once during the start.
 OBJECTS, ADDRESSES, SERVICE, REGISTERED = "objects", "addresses", "service", "registered"

@@ -58,7 +58,7 @@ class IdentityLeaseController:
                             await self._objects.delete(info, NAMESPACE, lease["metadata"]["name"])
                     swept = now
             except StatusError as error:
-                log.warning("the Lease of this apiserver: %s; trying again", error)
+                log.warning("failed to sync the identity Lease: %s; retrying", error)
                 pause = RETRY_SECONDS
             await self._clock.sleep(pause)
 

@@ -23,14 +23,14 @@ storage-media-type watch-cache-sizes"""
 _MISSED = {
     "admission-control": "use --enable-admission-plugins",
     "authorization-policy-file": "there is no ABAC; use RBAC",
-    "cors-allowed-origins": "pages of other origins cannot read answers",
-    "debug-socket-path": "there are no profiles",
+    "cors-allowed-origins": "CORS is not supported",
+    "debug-socket-path": "profiling is not supported",
     "egress-selector-config-file": "all connections are direct",
-    "emulated-version": "it behaves as its own version",
+    "emulated-version": "version emulation is not supported",
     "etcd-servers-overrides": "all objects are in --etcd-servers",
-    "max-connection-bytes-per-sec": "connections are as quick as they can be",
+    "max-connection-bytes-per-sec": "connections are not throttled",
     "service-account-signing-endpoint": "use --service-account-signing-key-file",
-    "tracing-config-file": "there are no traces",
+    "tracing-config-file": "tracing is not supported",
 }
 
 

@@ -30,7 +30,7 @@ class Credentials:
     """All parts of a request that may prove its sender's identity.
 
     Header names are lower case. The values of a repeated header are joined by a newline, which no header value can
-    contain (group names may contain commas). Only `proven` ever changes.
+    contain (group names may contain commas). Only `cached_user` ever changes.
     """
 
     headers: Mapping[str, str]
@@ -88,7 +88,7 @@ class AccessDecision(Enum):
 
 
 class AuthorizerError(StatusError):
-    """An authorizer failed; `verdict` is its fallback decision. The request gets 500 unless another one allows it."""
+    """An authorizer failed; `decision` is its fallback. The request gets 500 unless another one allows it."""
 
     def __init__(self, why: str, verdict: AccessDecision = AccessDecision.NO_OPINION, reason: str = "") -> None:
         super().__init__(500, "InternalError", why)
@@ -145,7 +145,7 @@ class AdmissionRequest(Struct, eq=False):
     changed: bool = False
     #: The mutating plugins run for the second time.
     again: bool = False
-    #: What plugins remember from the first run for the second, by plugin name.
+    #: State that plugins carry over to their reinvocation, keyed by plugin name.
     memory: dict[str, Any] = {}
     #: Annotations that plugins add to the request's audit Event.
     annotations: dict[str, str] = {}
@@ -193,9 +193,10 @@ class Objects(Protocol):
         """The objects of a namespace whose label has this value; found by an index."""
 
     def having(self, info: ResourceInfo, namespace: str, field: str, value: str, words: Sequence[str]) -> Iterator[Obj]:
-        """Yields objects whose selectable `field` equals `value` and whose JSON has one of `words` as a key or string.
+        """Yields objects whose selectable `field` equals `value`.
 
-        An empty namespace means all. Uses an index, and decodes lazily.
+        Their JSON must also have one of `substrings` as a key or string. An empty namespace means all. Uses an index,
+        and decodes lazily.
         """
 
     async def get_latest(self, info: ResourceInfo, namespace: str, name: str) -> Obj | None:
@@ -206,7 +207,7 @@ class Objects(Protocol):
         return self.get(info, namespace, name) or await self.get_latest(info, namespace, name)
 
     async def needed(self, info: ResourceInfo, namespace: str, name: str, newest: bool = False) -> Obj:
-        """Returns an object, bypassing the cache if `newest`. Raises StatusError 404 if it does not exist."""
+        """Returns an object. Raises StatusError 404 if it does not exist."""
         found = await (self.get_latest if newest else self.find)(info, namespace, name)
         if found is None:
             raise not_found(info.plural, info.group, name)

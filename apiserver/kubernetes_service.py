@@ -31,7 +31,7 @@ PREFIX = "/registry/masterleases/"
 #: A dead apiserver stays listed for this long, as in upstream.
 LEASE_SECONDS = 15
 RENEW_SECONDS = 5.0
-#: Later the lease may expire by itself: often etcd is being stopped as well.
+#: Timeout for revoking the lease at shutdown, when etcd is often stopping too. After that it is left to expire.
 WITHDRAW_SECONDS = 2.0
 
 
@@ -74,7 +74,7 @@ class KubernetesService:
                 try:
                     await self._ensure(port)
                 except (RpcError, StatusError) as error:
-                    log.warning("the kubernetes Service and its endpoints: %s", error)
+                    log.warning("failed to reconcile the kubernetes Service and its endpoints: %s", error)
 
     async def _follow(self, port: int) -> None:
         """Updates the objects as soon as another apiserver appears or disappears."""
@@ -85,7 +85,7 @@ class KubernetesService:
                     async for _ in changes:
                         await self._reconcile(port)
             except (RpcError, StatusError) as error:
-                log.info("following the addresses of apiservers: %s", error)
+                log.info("watch of apiserver leases failed: %s", error)
             await self._clock.sleep(RENEW_SECONDS)
 
     async def withdraw(self) -> None:
@@ -173,7 +173,7 @@ class DefaultServiceCIDRController:
         self._objects = objects
         self._wanted = list(wanted)
         self._clock = clock
-        #: What the log was told last.
+        #: Avoids logging the same warning repeatedly.
         self._told = ""
 
     async def ensure(self) -> None:

@@ -32,7 +32,7 @@ Message = MutableMapping[str, Any]
 
 @dataclass(eq=False)
 class NonResourceHandler:
-    """Routes non-resource requests. `documents` maps paths to static responses, and `live` maps paths to handlers."""
+    """Routes non-resource requests. `documents` (static responses) and `handlers` are keyed by path."""
 
     discovery: Discovery
     openapi: OpenApi
@@ -63,7 +63,7 @@ class NonResourceHandler:
             await exchange.answer(200, document.body, document.content_type, [cache])
 
     async def _page(self, path: str) -> StaticResponse | None:
-        """What differs from one request to the next."""
+        """Builds the response for `/`, `/metrics`, `/metrics/slis` or `/version`; None for other paths."""
         match path:
             case "":
                 index = {"paths": paths(self.discovery.groups(), self.health, self.documents)}
@@ -73,14 +73,14 @@ class NonResourceHandler:
             case "/metrics/slis":
                 return StaticResponse(metrics.CONTENT_TYPE, sli_metrics.exposition(), NO_CACHE)
             case "/version":
-                own = version.VERSION  # and the version that it behaves like, and the oldest that may run beside it
+                own = version.VERSION  # extended by the emulation and minimum compatibility versions
                 about = {"emulationMajor": "1", "emulationMinor": own["minor"], "minCompatibilityMajor": "1"}
                 about |= {"minCompatibilityMinor": str(int(own["minor"]) - 1), **own}
                 return StaticResponse(JSON, orjson.dumps(about, option=orjson.OPT_INDENT_2), NO_CACHE)
         return None
 
     async def _log_files(self, exchange: HttpExchange) -> None:
-        """Importing FastAPI and pydantic would take a third of an apiserver's start, so the first request does it."""
+        """Serves `/logs`. FastAPI and pydantic are imported on first use: they would take a third of startup."""
         async with self._importing:
             if self._logs is None:
                 self._logs = await asyncio.to_thread(self._build)

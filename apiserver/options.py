@@ -25,15 +25,15 @@ PROGRAM = "apiserver"
 
 
 def declare() -> FlagSet:
-    flags = FlagSet(PROGRAM, "serves the Kubernetes API from a store that speaks etcd v3")
+    flags = FlagSet(PROGRAM, "serves the Kubernetes API from an etcd v3 datastore")
     _serving(flags)
-    flags.strings("etcd-servers", (), "URLs of the store's members, such as https://127.0.0.1:2379", required=True)
-    flags.boolean("etcd-follow-members", False, "use also members that join later; all masters must reach them")
-    flags.string("etcd-cafile", "", "PEM authorities that sign the store's certificates")
-    flags.string("etcd-certfile", "", "PEM client certificate for the store")
+    flags.strings("etcd-servers", (), "etcd endpoints, such as https://127.0.0.1:2379", required=True)
+    flags.boolean("etcd-follow-members", False, "also use etcd members that join later; they must be reachable")
+    flags.string("etcd-cafile", "", "CA bundle that verifies etcd's serving certificates")
+    flags.string("etcd-certfile", "", "PEM client certificate for etcd")
     flags.string("etcd-keyfile", "", "PEM key of --etcd-certfile")
     flags.string("etcd-prefix", "/registry", "prefix of all keys; only /registry is supported")
-    flags.duration("etcd-compaction-interval", 300, "how often old revisions are forgotten; 0: never")
+    flags.duration("etcd-compaction-interval", 300, "interval of etcd compaction; 0 disables it")
     flags.duration("event-ttl", 3600, "how long Events are kept")
     encryption.declare(flags)
     authn.declare(flags)
@@ -43,15 +43,15 @@ def declare() -> FlagSet:
     proxy.declare(flags)
     audit.declare(flags)
     flags.string("service-cluster-ip-range", "10.0.0.0/24", "CIDR of Service addresses, or one of each IP family")
-    flags.string("log-dir", "/var/log/skiff", "folder whose files /logs serves")
+    flags.string("log-dir", "/var/log/skiff", "directory served at /logs")
     flags.string("service-node-port-range", "30000-32767", "ports of Services of type NodePort and LoadBalancer")
-    flags.string("proxy-client-cert-file", "", "PEM certificate that proves to extension servers who proxies")
+    flags.string("proxy-client-cert-file", "", "front-proxy client certificate for extension API servers")
     flags.string("proxy-client-key-file", "", "PEM key of --proxy-client-cert-file")
     flags.boolean("aggregator-reject-forwarding-redirect", True, "reject redirects from aggregated API servers")
-    flags.boolean("allow-privileged", True, "pods may ask for privileged containers; only Pod Security forbids them")
+    flags.boolean("allow-privileged", True, "allow privileged containers; use Pod Security to restrict them")
     kinds = ("lease", "master-count", "none")
-    flags.choice("endpoint-reconciler-type", "lease", kinds, "how the kubernetes Service's endpoints are kept")
-    what = "what is served: api/all, api/beta, GROUP/VERSION or GROUP/VERSION/RESOURCE"
+    flags.choice("endpoint-reconciler-type", "lease", kinds, "endpoint reconciler of the kubernetes Service")
+    what = "APIs to enable or disable: api/all, api/beta, GROUP/VERSION or GROUP/VERSION/RESOURCE"
     flags.switches("runtime-config", what, alone="true")
     ignored_flags.declare(flags)
     return flags
@@ -64,20 +64,20 @@ def _serving(flags: FlagSet) -> None:
     flags.string("external-hostname", "", "host name in URLs that are made for clients outside the cluster")
     flags.string("tls-cert-file", "", "PEM certificate to serve with; by default the one in --cert-dir")
     flags.string("tls-private-key-file", "", "PEM key of --tls-cert-file")
-    help = "certificate and key for clients that ask for these hosts, by default those that it names"
+    help = "certificate and key for these SNI host names; defaults to the names in the certificate"
     flags.add(Flag("tls-sni-cert-key", (), help, "cert,key[:host,…]", named_pair, repeated=True))
-    flags.string("cert-dir", "/var/run/kubernetes", "folder of apiserver.crt and .key, made if they are missing")
+    flags.string("cert-dir", "/var/run/kubernetes", "directory of apiserver.crt and .key; generated if missing")
     flags.boolean("enable-priority-and-fairness", True, "queue requests by FlowSchemas and priority levels")
-    flags.boolean("check", False, "only check the flags and their files, and end")
-    flags.integer("workers", 1, "processes that serve the port together", minimum=1)
-    flags.integer("most-workers", 1, "so many while they are busy; 0: as many as the host has cores", minimum=0)
-    help = "max-age=SECONDS, includeSubDomains, preload: browsers that were here once only come by HTTPS (RFC 6797)"
+    flags.boolean("check", False, "validate the flags and their files, then exit")
+    flags.integer("workers", 1, "number of worker processes", minimum=1)
+    flags.integer("most-workers", 1, "maximum number of workers under load; 0 means one per CPU", minimum=0)
+    help = "HSTS directives: max-age=SECONDS, includeSubDomains, preload (RFC 6797)"
     flags.add(Flag("strict-transport-security-directives", (), help, "strings", _directives, repeated=True))
-    flags.number("goaway-chance", 0, "part of the requests after which the client has to connect anew")
-    flags.integer("max-requests-inflight", 400, "reads at a time; with priorities, seats for all together", minimum=0)
-    flags.integer("max-mutating-requests-inflight", 200, "writes at a time; with priorities, more seats", minimum=0)
-    flags.duration("request-timeout", 60, "how long a request may take, watches and connections aside")
-    flags.integer("min-request-timeout", 1800, "seconds that watches last at least if they name no timeout", minimum=0)
+    flags.number("goaway-chance", 0, "fraction of requests after which the client must reconnect")
+    flags.integer("max-requests-inflight", 400, "maximum concurrent reads; with APF, adds to total seats", minimum=0)
+    flags.integer("max-mutating-requests-inflight", 200, "maximum concurrent writes; with APF, more seats", minimum=0)
+    flags.duration("request-timeout", 60, "timeout of requests, except long-running ones such as watches")
+    flags.integer("min-request-timeout", 1800, "minimum seconds that a watch without a timeout stays open", minimum=0)
     flags.duration("shutdown-delay-duration", 0, "keep serving for this long after SIGTERM while /readyz fails")
 
 
@@ -119,7 +119,7 @@ def parse(arguments: list[str] | None = None) -> Options:
         if not values[name] and name.startswith("tls"):
             fail(PROGRAM, f"--{name} is required: --tls-cert-file and --tls-private-key-file belong together")
         if values[name] and not Path(values[name]).is_file():
-            fail(PROGRAM, f"--{name}: {values[name]} does not exist or is no file")
+            fail(PROGRAM, f"--{name}: {values[name]} does not exist or is not a file")
     resources = runtime_config.served(values["runtime-config"])
     known = {name for info in resources for name in runtime_config.names(info)}
     for name, is_on in values["runtime-config"].items():
@@ -144,14 +144,14 @@ def named_pair(text: str) -> tuple[tuple[Path, Path, Sequence[str]]]:
     if len(pair) != 2 or (colon and not hosts):
         raise ValueError(f"{text!r} is not of the form certificate,key or certificate,key:host,host")
     if missing := [file for file in pair if not file.is_file()]:
-        raise ValueError(f"{missing[0]} does not exist or is no file")
+        raise ValueError(f"{missing[0]} does not exist or is not a file")
     return ((pair[0], pair[1], hosts or _hosts(pair[0].read_bytes())),)
 
 
 def _hosts(certificate: bytes) -> list[str]:
     from cryptography import x509
 
-    from component_base.pki import alternative_names  # nobody else needs these at the start
+    from component_base.pki import alternative_names  # lazy import, for a faster startup
 
     return sorted(map(str.lower, alternative_names(x509.load_pem_x509_certificate(certificate))))
 
@@ -165,7 +165,7 @@ def _own_pair(folder: Path, address: str) -> dict[str, str]:
     """The flags for the certificate in --cert-dir, which is created if it is missing."""
     certificate, key = folder / "apiserver.crt", folder / "apiserver.key"
     if not certificate.exists() or not key.exists():
-        from component_base.pki import CertificateAuthority, KeyPair, Usage  # nobody else needs it at the start
+        from component_base.pki import CertificateAuthority, KeyPair, Usage  # lazy import, for a faster startup
 
         names = ["localhost", "kubernetes", "kubernetes.default", "kubernetes.default.svc"]
         authority = CertificateAuthority.create(f"{address}-ca")
@@ -174,7 +174,7 @@ def _own_pair(folder: Path, address: str) -> dict[str, str]:
             folder.mkdir(parents=True, exist_ok=True)
             KeyPair(pair.certificate + authority.certificate_pem, pair.key).write(certificate, key)
         except OSError as error:
-            fail(PROGRAM, f"--cert-dir: {folder}: {error.strerror}; name another folder, or --tls-cert-file")
+            fail(PROGRAM, f"--cert-dir: {folder}: {error.strerror}; use another directory or --tls-cert-file")
     return {"tls-cert-file": str(certificate), "tls-private-key-file": str(key)}
 
 

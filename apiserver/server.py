@@ -43,7 +43,7 @@ log = logging.getLogger(__name__)
 MASTERS = "system:masters"
 _READS = frozenset(("get", "list"))
 _WITH_BODY = frozenset(("create", "update", "patch", "delete", "deletecollection"))
-#: Slow requests are logged, but only one in each pause: when the server is full, all are slow.
+#: Slow requests are logged at a limited rate, since all are slow under overload.
 SLOW_SECONDS, LOG_PAUSE_SECONDS = 1.0, 0.1
 BUSY_TEXT = b"Too many requests, please try again later.\n"
 #: Allowed without authorization. With anonymous requests turned off they need credentials, as upstream.
@@ -62,7 +62,7 @@ class RequestLimits(Struct, frozen=True):
 
 @dataclass(eq=False)
 class ApiServer:
-    """The apiserver's ASGI application. Without `gate` (APF), only the max-in-flight limits apply."""
+    """The apiserver's ASGI application. Without `limiter` (APF), only the max-in-flight limits apply."""
 
     core: HandlerContext
     authenticator: Authenticator
@@ -118,7 +118,7 @@ class ApiServer:
         except AuthorizerError as failed:
             text = f"Internal Server Error: {fields.quote(uri_of(exchange.scope))}: {failed.message}\n"
             await exchange.answer(500, text.encode(), TEXT, [(b"x-content-type-options", b"nosniff")])
-        except Exception as error:  # noqa: BLE001 - the last place: whatever it is becomes an answer and a log line
+        except Exception as error:  # noqa: BLE001 - last resort: any error becomes a response and a log line
             await self._fail(exchange, error)
         self._record(exchange, self.core.clock.monotonic() - started)
 
@@ -212,12 +212,12 @@ class ApiServer:
     async def _fail(self, exchange: HttpExchange, error: Exception) -> None:
         status = dispatch.to_status_error(error, f"{exchange.method} {exchange.path}")
         if exchange.started:
-            log.debug("%s %s ended after its answer had begun: %s", exchange.method, exchange.path, status.message)
+            log.debug("%s %s failed after the response started: %s", exchange.method, exchange.path, status.message)
             return
         try:
             await exchange.refuse(status)
         except (OSError, RuntimeError):  # the client has disconnected
-            log.debug("%s %s: the client left before its answer", exchange.method, exchange.path)
+            log.debug("%s %s: client disconnected before the response", exchange.method, exchange.path)
 
     def _record(self, exchange: HttpExchange, seconds: float) -> None:
         target = exchange.target

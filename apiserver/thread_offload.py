@@ -16,7 +16,10 @@ _THREAD = ThreadPoolExecutor(1, "big-object")
 
 
 async def offload(work: Callable[[], T], size: int, least: int = OFFLOAD_BYTES) -> T:
-    """Returns `work()`, run in the thread if `size` is at least `least` bytes. The object must not change meanwhile."""
+    """Returns `work()`, run in the thread if `size` reaches `threshold` bytes.
+
+    The object must not change meanwhile.
+    """
     if size < least:
         return work()
     return await asyncio.get_running_loop().run_in_executor(_THREAD, work)

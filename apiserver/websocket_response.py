@@ -93,7 +93,7 @@ class WebSocketResponse:
         await self._flush()
         if response.status_code != 101:
             self._writer.close()
-            raise ConnectionAbortedError("the client's handshake was refused")
+            raise ConnectionAbortedError("the client's handshake was rejected")
 
     def _put(self, piece: bytes) -> None:
         for one in self._split(piece):

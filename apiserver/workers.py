@@ -33,20 +33,20 @@ log = logging.getLogger(__name__)
 #: Tells a process that it is a worker, and which one: a `Worker` as JSON.
 VARIABLE = "SKIFF_WORKER"
 _PR_SET_PDEATHSIG = 1
-#: Before a worker that has ended is started again.
+#: Delay before restarting a worker that exited.
 RESTART_DELAY_SECONDS = 1.0
-#: How often the first worker looks how busy all are.
+#: How often the first worker samples the CPU usage of all workers.
 LOOK_SECONDS = 5.0
-#: One more is started when they compute for this part of the time on average.
+#: A worker is added when average CPU utilization exceeds this.
 BUSY = 0.7
 #: The last core is left to etcd and other components, unless the workers are busy for this many samples. Waiting for
 #: saturation would be too late: each connection that moves costs a handshake.
 BUSY_LOOKS = 6
 #: The newest worker stops when the others could do all the work at this CPU utilization, for this many samples.
 QUIET, QUIET_LOOKS = 0.2, 120
-#: How often workers compare their loads, and how many times the mean each puts up with.
+#: How often workers compare their loads, and the tolerated multiple of the mean load.
 BALANCE_SECONDS, TOLERATED = 1.0, 1.2
-#: So long a worker leaves a new connection to the others: if it has too much load, or more connections than the mean.
+#: Accept delay of a worker with too much load, and of one with more connections than the mean.
 BUSIER_SECONDS, FULLER_SECONDS = 0.005, 0.002
 _ROW = struct.Struct("III")
 
@@ -98,9 +98,9 @@ async def balance(worker: Worker, state: HttpServerState) -> None:
     state.accept_delay = accept_delay
     try:
         while True:
-            load, before, state.peak = min(before, state.peak), state.peak, 0  # a single burst moves nobody
+            load, before, state.peak = min(before, state.peak), state.peak, 0  # ignore a single burst
             mean, _, count = worker.share(load, len(state.connections))
-            # Only half of the way: the others tell of their new clients two looks later.
+            # Shed only half the surplus: the other workers report their new clients two samples later.
             state.surplus = surplus = max(0, math.ceil((load - max(math.ceil(mean), TOLERATED * mean)) / 2))
             await state.clock.sleep(BALANCE_SECONDS if count > 1 else LOOK_SECONDS)
     finally:
@@ -115,24 +115,24 @@ def worker_from_environment() -> Worker | None:
     worker = msgspec.json.decode(os.environ.pop(VARIABLE), type=Worker)
     ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGTERM)
     if os.getppid() != worker.parent:
-        sys.exit("the first worker has ended")
+        sys.exit("the first worker has exited")
     return worker
 
 
 class WorkerPool:
     """Supervises and autoscales the additional worker processes, once `first` has opened the port.
 
-    The total, including `first`, stays between `first.count` and `most`.
+    The total, including `first`, stays between `first.count` and `max_workers`.
     """
 
     def __init__(self, first: Worker, most: int, clock: Clock) -> None:
         self._first, self._clock = first, clock
         self._least, self._most = first.count, most
         self._tasks: list[asyncio.Task[None]] = []
-        #: By process id, how long each worker had computed at the last look.
+        #: CPU time of each worker at the last sample, by PID.
         self._used = {os.getpid(): 0.0}
         self._quiet = self._busy = 0
-        #: Whether the newest worker served at the last look. Until then it reads the whole store, which is no load.
+        #: Whether the newest worker was serving at the last sample. Filling its caches does not count as load.
         self._is_settled = False
 
     async def keep(self) -> None:
@@ -156,7 +156,7 @@ class WorkerPool:
         )
 
     def _fit(self, seconds: float) -> None:
-        """Starts or ends a worker if those there had too much or too little to do in these seconds."""
+        """Starts or stops a worker, based on CPU usage in the last `elapsed` seconds."""
         used = {pid: processes.cpu_seconds(pid) for pid in self._used}
         busy = sum(used[pid] - before for pid, before in self._used.items()) / seconds
         self._used, count = used, len(self._tasks) + 1
@@ -172,7 +172,7 @@ class WorkerPool:
             self._tasks.pop().cancel()
 
     def _start(self, worker: Worker) -> subprocess.Popen[bytes]:
-        """With the command line of this process."""
+        """Starts a worker process with this process's command line."""
         environment = os.environ | {VARIABLE: msgspec.json.encode(worker).decode()}
         # Ctrl-C in a terminal is for this process alone, which then ends the others. And Linux may give each session
         # one share of a busy host (autogroups, sched(7)): workers need one each, like the other services.
@@ -180,7 +180,7 @@ class WorkerPool:
         return subprocess.Popen(sys.orig_argv, env=environment, start_new_session=True, pass_fds=shared)
 
     async def _run(self, index: int) -> None:
-        """Starts the worker, again and again."""
+        """Runs a worker process and restarts it whenever it exits."""
         worker = replace(self._first, index=index, count=max(index + 1, self._least), parent=os.getpid())
         while True:
             process = self._start(worker)
@@ -197,7 +197,7 @@ class WorkerPool:
                 process.terminate()  # at the second signal, it no longer waits for its clients
                 code = process.wait()
             worker.share(None)
-            log.error("worker %d (process %d) ended with %d; it is started again", index, process.pid, code)
+            log.error("worker %d (process %d) exited with code %d; restarting", index, process.pid, code)
             await self._clock.sleep(RESTART_DELAY_SECONDS)
 
 
@@ -267,7 +267,7 @@ async def _fetch_metrics(worker: Worker, index: int) -> str:
             with closing(writer):
                 return (await reader.read()).decode()
     except (OSError, TimeoutError) as error:
-        log.info("worker %d does not tell its metrics: %s", index, str(error) or "no answer")
+        log.info("failed to fetch metrics of worker %d: %s", index, str(error) or "no response")
         return ""
 
 

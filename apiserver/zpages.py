@@ -32,7 +32,7 @@ async def _respond(kind: str, facts: Callable[[], Obj], exchange: HttpExchange) 
     found, page = facts(), kind.lower()
     if not version:
         lines = "".join(f"{name}={format_value(value)}\n" for name, value in found.get("flags", found).items())
-        hint = f"For people. Programs accept {JSON};g=config.k8s.io;v=v1beta1;as={kind}."
+        hint = f"Human-readable output. For machine-readable output, accept {JSON};g=config.k8s.io;v=v1beta1;as={kind}."
         await exchange.answer(200, f"\napiserver {page}\n{hint}\n\n{lines}".encode(), TEXT)
         return
     if version == "v1alpha1":

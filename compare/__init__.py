@@ -1,6 +1,6 @@
-"""The same requests to upstream's apiserver and to ours: `make compare UPSTREAM=FOLDER`.
+"""Differential tests against upstream's apiserver: `make compare UPSTREAM=DIR`.
 
-`servers.py` starts both. `cases/` makes the requests, from a seed. `normal.py` removes values that always differ (uids,
-times, revisions), `differences.py` finds differences that a client could notice, `accepted.yaml` lists the accepted
-ones with their reasons, and `report.py` groups the rest into kinds of faults.
+`servers.py` starts both servers. `cases/` generates requests from a seed. `normalize.py` masks values that always
+differ (UIDs, times, revisions), `differences.py` finds client-visible differences, `accepted.yaml` lists the accepted
+ones with their reasons, and `report.py` groups the rest.
 """

@@ -1,8 +1,8 @@
-"""`python -m compare FOLDER`: the same requests to upstream's apiserver and to ours, then the same workloads to the
-controllers of both; what differs is printed. `--only stories` plays workloads that are drawn.
+"""`python -m compare DIR`: sends the same requests to upstream's apiserver and to ours, then the same workloads to the
+controllers of both, and prints the differences. `--only stories` runs randomly generated scenarios.
 
-FOLDER holds upstream's kube-apiserver, kube-controller-manager and etcd. The status is 1 if anything differs that
-`accepted.yaml` does not list.
+DIR holds upstream's kube-apiserver, kube-controller-manager and etcd. The exit status is 1 if there is a difference
+that `accepted.yaml` does not list.
 """
 
 import argparse
@@ -29,20 +29,20 @@ from compare.stories import drawn, run
 
 #: The modules in `cases/`, each with the number of cases it makes in one round; a round makes some 200 requests.
 SUBJECTS = {"objects": 2, "patches": 3, "reading": 1, "definitions": 1, "access": 1, "verbs": 4, "documents": 2}
-SUBJECTS |= {"fuller": 0, "subresources": 0, "turns": 0}  # only when asked for
-#: From this number of requests on, a run is complete: it covers every combination of kind and verb. That of stories.
+SUBJECTS |= {"fuller": 0, "subresources": 0, "turns": 0}  # only with --only
+#: Default counts. From this many requests on, a run covers every combination of kind and verb.
 FULL, MANY_STORIES = 10_000, 500
 #: The number of the first additional case for missing combinations: the same in each run, whatever came before.
 FIRST_MORE, MOST_MORE = 100_000, 1_000
 CONTROLLERS, STORIES = "controllers", "stories"
-#: Stories that a run has played before it was cut; the next one goes on there.
+#: Finished scenarios are recorded here, so that an interrupted run can resume.
 JOURNAL = Path("build")
 #: A run without controllers.
 REQUESTS = "requests"
 
 
 def cases(seed: int, only: str) -> Iterator[tuple[str, Case]]:
-    """Named `subject:number`, by which `--only` repeats one of them."""
+    """Yields test cases with their names, `subject:number`, which `--only` accepts."""
     wanted, _, number = only.partition(":")
     numbers = Counter[str]()
     while True:
@@ -57,7 +57,7 @@ def cases(seed: int, only: str) -> Iterator[tuple[str, Case]]:
 
 
 def requests(folder: Path, arguments: argparse.Namespace, report: Report) -> str:
-    """Fills the report from `--n` requests. Returns a sentence about the requests."""
+    """Compares `--n` requests and adds the differences to the report. Returns a summary."""
     bodies.forget_newer_fields()
     with pair(folder, arguments.upstream) as peers:
         comparison = Comparison(*peers, report, verbose=arguments.verbose)
@@ -66,7 +66,7 @@ def requests(folder: Path, arguments: argparse.Namespace, report: Report) -> str
             if comparison.coverage.different >= (arguments.n or FULL):
                 break
         if not arguments.only and (arguments.n or FULL) >= FULL:
-            # More cases of `verbs`, until every combination of kind and verb has been asked often enough.
+            # More cases of `verbs`, until every combination of kind and verb has been requested often enough.
             for number in range(FIRST_MORE, FIRST_MORE + MOST_MORE):
                 missing = comparison.coverage.missing()
                 if not missing:
@@ -91,10 +91,10 @@ def stories(folder: Path, arguments: argparse.Namespace, report: Report) -> str:
     with journal.open("a+") as file:
         file.seek(0)
         for line in map(json.loads, file):
-            if not (line["found"] or line.get("varying")):  # somebody may have mended the others
+            if not (line["found"] or line.get("varying")):  # rerun failures: they may be fixed
                 chosen.pop(line["name"], None)
         done = itertools.count((earlier := total - len(chosen)) + 1)
-        print(f"({len(chosen)} of {total} stories are still to be played)", file=sys.stderr)
+        print(f"({len(chosen)} of {total} scenarios left to run)", file=sys.stderr)
 
         def note(line: dict[str, Any]) -> None:
             print(json.dumps(line), file=file, flush=True)
@@ -103,7 +103,7 @@ def stories(folder: Path, arguments: argparse.Namespace, report: Report) -> str:
                 print(run.row(line), flush=True)
             elif line["varying"]:
                 undecided.append(line["name"])
-                print(f"# {line['name']} is undecided: each play differed, the last in {'; '.join(line['varying'])}")
+                print(f"# {line['name']} is undecided: each run differed, the last in {'; '.join(line['varying'])}")
             for one in line["found"]:
                 report.add(line["name"], one["about"], "", Difference(one["field"], one["ours"], one["upstream"]))
 
@@ -120,20 +120,22 @@ def _stop(number: int, _: object) -> None:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument(
-        "upstream", nargs="?", type=Path, help="folder of upstream's programs; none: ours beside itself"
+        "upstream", nargs="?", type=Path, help="directory of upstream binaries (default: compare with itself)"
     )
     parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--n", type=int, default=0, help=f"how many requests ({FULL}) or stories ({MANY_STORIES})")
+    parser.add_argument(
+        "--n", type=int, default=0, help=f"number of requests ({FULL}) or scenarios ({MANY_STORIES})"
+    )
     subjects = (*SUBJECTS, REQUESTS, CONTROLLERS, STORIES)
     parser.add_argument("--only", default="", help=f"one of {', '.join(subjects)}, or one case of it: objects:17")
-    parser.add_argument("--verbose", action="store_true", help="print each request with both answers")
+    parser.add_argument("--verbose", action="store_true", help="print each request with both responses")
     arguments = parser.parse_args()
     wanted, _, arguments.case = arguments.only.partition(":")
     arguments.subject = wanted
     if wanted == REQUESTS:
         arguments.only = ""
     if wanted not in ("", *subjects):
-        parser.error(f"--only: there is no {arguments.only}")
+        parser.error(f"--only: unknown subject {arguments.only}")
     if arguments.upstream:
         arguments.upstream = arguments.upstream.resolve()
         missing = [name for name in PROGRAMS if not (arguments.upstream / name).is_file()]

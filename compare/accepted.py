@@ -8,7 +8,7 @@ import yaml
 
 from compare.differences import Difference
 
-#: Where an object is in the answers to get, list and watch, as JSON and as a table.
+#: Where an object is in the responses to get, list and watch, as JSON and as a table.
 _FORMS = re.compile(r"^body(?:\[\]\.object)?(?:\.items\[\]|\.rows\[\]\.object)?\.")
 
 
@@ -43,7 +43,7 @@ _LARGE_AMOUNTS = Accepted("amounts of 1000E and more", "1.36 takes their zeros a
 
 
 def reason_for(difference: Difference, kind: str = "", request: str = "") -> Accepted | None:
-    """The entry that covers a difference in the answers to a request about this kind."""
+    """Returns the entry of `accepted.yaml` that covers a difference, or None."""
     grown = rf"{re.escape(str(difference.upstream))}(?:(?:000)+E|e\+\d\d)"
     if re.fullmatch(grown, str(difference.ours)) and _AMOUNT_FIELDS.search(difference.field):
         return _LARGE_AMOUNTS
@@ -55,7 +55,7 @@ def reason_for(difference: Difference, kind: str = "", request: str = "") -> Acc
         if one.ours not in str(difference.ours) or one.theirs not in str(difference.upstream):
             continue
         if one.ours.startswith("20") and " is invalid: [" in str(difference.upstream):
-            continue  # upstream has several complaints, and we none
+            continue  # upstream reports several errors, and we none
         if one.upstream is None or theirs == one.upstream:
             return one
         if one.upstream and isinstance(theirs, str) and theirs.startswith(one.upstream) and _alike(difference):
@@ -64,7 +64,7 @@ def reason_for(difference: Difference, kind: str = "", request: str = "") -> Acc
 
 
 def _alike(difference: Difference) -> bool:
-    """If one answer is a 500 that should be a 4xx, the other must be a refusal with the same text."""
+    """If upstream responds with a 500 that should be a 4xx, checks that ours is a 4xx with the same message."""
     if difference.field != "status" or not difference.upstream.startswith("500 "):
         return True
     ours, theirs = str(difference.ours), difference.upstream[4:].removeprefix("Internal error occurred: ")

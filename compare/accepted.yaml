@@ -537,7 +537,7 @@
 - reason: amounts beyond 1e300 fit into no number that a program computes with
   where:
   - fields: [status]
-    ours: 'unable to parse quantity''s suffix: exponents end at 300'
+    ours: 'unable to parse quantity''s suffix: the maximum exponent is 300'
 - reason: a number that its field cannot hold is refused, where upstream stores another number
   where:
   - fields: [status]

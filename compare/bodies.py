@@ -24,7 +24,7 @@ from kubeclient.certificate_request import CertificateSubject, signing_request
 from tests.integration.apiserver import random_objects
 
 Places = list[tuple[Any, SchemaNode]]
-#: Configuration that would change the answers to later requests is only changed in dry runs.
+#: Configuration that would change the responses to later requests is only changed in dry runs.
 STEERING = {"admissionregistration.k8s.io", "apiregistration.k8s.io", "flowcontrol.apiserver.k8s.io"}
 #: New in 1.37: upstream's server of 1.36 does not know them, and `SERVED` lacks them.
 NEWER = {"ClusterTrustBundle", "DeviceTaintRule", "PodCertificateRequest", "StorageVersionMigration"}
@@ -55,13 +55,13 @@ _NEWER_FIELDS = {
 }
 SERVED = tuple(info for info in RESOURCES if info.kind not in NEWER)
 KINDS = tuple(info for info in SERVED if info.is_stored)
-#: The server itself writes the status of these, in steps of its own.
+#: The apiserver's own controllers write the status of these kinds, asynchronously.
 WATCHED_OVER = {"CustomResourceDefinition", "FlowSchema", "PriorityLevelConfiguration", "APIService"}
 NAMESPACE = "compare"
 
 
 def forget_newer_fields() -> None:
-    """Takes them out of this process's types, so that no request has them."""
+    """Removes `_NEWER_FIELDS` from this process's schemas, so that no request contains them."""
     for node in types().by_name.values():
         for name, owners in _NEWER_FIELDS.items():
             if isinstance(node, ObjectNode) and node.go_name in owners.split():
@@ -94,7 +94,7 @@ def is_stepwise(info: ResourceInfo) -> bool:
 
 
 def named(info: ResourceInfo, number: int) -> str:
-    """A name that is free and that the kind takes."""
+    """Returns a unique name that is valid for the kind."""
     match info.kind:
         case "IPAddress":
             return f"198.18.{number // 250 % 250}.{number % 250 + 1}"
@@ -125,7 +125,7 @@ def good(rng: random.Random, info: ResourceInfo, name: str) -> Obj:
 
 
 def changed(rng: random.Random, info: ResourceInfo, obj: Obj, times: int = 1) -> Obj:
-    """`obj` with some places added, replaced or taken away; name, kind and version stay unless broken on purpose."""
+    """Returns a copy of `obj` with `times` random values added, replaced or removed."""
     obj = copy.deepcopy(obj)
     for _ in range(times):
         found = [place for place in places(obj, schema(info)) if isinstance(place[1], ObjectNode | ListNode | MapNode)]

@@ -1,4 +1,4 @@
-"""Cases sent to both servers, and a count of what was asked."""
+"""Sends test cases to both servers and tracks coverage."""
 
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -15,7 +15,7 @@ from compare.normal import Normal
 from compare.report import Report
 from kinds.resources import RESOURCES
 
-#: Lists of what the servers' own controllers write to.
+#: Collections that the apiservers' own controllers write to.
 _WATCHED_OVER = tuple(info.path() for info in RESOURCES if info.kind in WATCHED_OVER)
 _STILL_SECONDS, _PATIENCE = 0.05, 5.0
 
@@ -28,7 +28,7 @@ class Comparison:
         self.coverage = Coverage()
 
     def run(self, name: str, case: Case) -> None:
-        """Once the servers have decided differently, further requests would only repeat that: only deletions follow."""
+        """Runs one case. Once the servers' states have diverged, only cleanup requests are sent."""
         now = datetime.now(UTC)
         known: set[str] = set()
         parted = False
@@ -43,7 +43,7 @@ class Comparison:
             self.coverage.add(step, answers[1].status)
             many = next((one for one in _WATCHED_OVER if step.path.startswith(one)), None)
             if many and step.method != "GET" and answers[1].status < 300 and "dryRun" not in step.path:
-                # The servers' own controllers answer a write; the next request has to find both alike.
+                # The servers' own controllers react to the write; wait for both before the next request.
                 list(self._pool.map(_rest, self._peers, (many, many)))
             normal = Normal(step, now)
             ours, upstream = (normal.answer(answer) for answer in answers)
@@ -58,7 +58,7 @@ class Comparison:
                 if difference.key not in known:
                     known.add(difference.key)
                     self._report.add(name, case.kind, step, difference)
-            # If both servers refuse, or in a dry run, nothing has changed on either.
+            # If both servers reject it, or in a dry run, nothing has changed on either.
             changes = step.method != "GET" and "dryRun=All" not in step.path
             parted = changes and (bool(causes) or (ours["status"] < 300) != (upstream["status"] < 300))
 
@@ -72,7 +72,7 @@ class Comparison:
 
 
 def _rest(peer: Peer, path: str) -> None:
-    """Waits until no object changes, and the server does not delete the objects of a definition any more."""
+    """Waits until no object changes and no CRD is being finalized."""
     end, before = time.monotonic() + _PATIENCE, None
     while time.monotonic() < end:
         found = [item["metadata"] for item in peer.send(ComparedRequest("GET", path)).body.get("items") or ()]

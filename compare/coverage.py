@@ -9,7 +9,7 @@ from compare.bodies import NAMESPACE, SERVED
 from compare.exchange import ComparedRequest
 from kubeclient.rest import APPLY, JSON_PATCH, MERGE, STRATEGIC
 
-#: How often each combination has to be asked.
+#: How often each combination has to be requested.
 LEAST = 20
 PATCHES = (JSON_PATCH, MERGE, STRATEGIC, APPLY)
 #: (API version and kind, verb); of a patch, its media type.
@@ -39,7 +39,7 @@ def _lists() -> dict[str, ResourceInfo]:
 
 
 def combination(request: ComparedRequest) -> Combination | None:
-    """None for subresources, custom kinds, documents and the like."""
+    """Returns a request's kind and verb; None for subresources, custom resources and non-resource URLs."""
     path, _, query = request.path.partition("?")
     info, verb = _lists().get(path), _MANY.get(request.method)
     if info is not None and "watch=1" in query:
@@ -53,7 +53,7 @@ def combination(request: ComparedRequest) -> Combination | None:
 
 @dataclass
 class Coverage:
-    """`add` takes each request; equal ones count once."""
+    """Counts distinct requests by kind and verb."""
 
     different: int = 0
     refused: int = 0
@@ -71,7 +71,7 @@ class Coverage:
             self.times[found] += 1
 
     def missing(self) -> set[str]:
-        """Kinds of which something was asked too seldom."""
+        """Returns the kinds that have a verb with fewer than MIN_REQUESTS requests."""
         return {kind for kind, verb in combinations() if self.times[kind, verb] < LEAST}
 
     def rarest(self) -> str:

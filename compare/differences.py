@@ -1,4 +1,4 @@
-"""What a client could notice between two normalised answers, each as a field with both values."""
+"""Finds client-visible differences between two normalized responses."""
 
 import json
 from collections.abc import Iterator
@@ -10,7 +10,7 @@ ABSENT = "<absent>"
 
 @dataclass(frozen=True)
 class Difference:
-    """`field` is a path in the answer without indices: `body.spec.containers[].image`."""
+    """`field` is a path in the response without indices: `body.spec.containers[].image`."""
 
     field: str
     ours: Any
@@ -22,7 +22,7 @@ class Difference:
 
 
 def between(ours: dict[str, Any], upstream: dict[str, Any]) -> Iterator[Difference]:
-    """Between two answers. Where the status differs, the rest follows from it, as the message does from its causes."""
+    """Yields the differences between two responses. If the status codes differ, only that is reported."""
     if ours["status"] == upstream["status"] and _refuses_patch(ours) == _refuses_patch(upstream):
         yield from compare(_without_repetition(ours), _without_repetition(upstream))
     else:
@@ -32,9 +32,7 @@ def between(ours: dict[str, Any], upstream: dict[str, Any]) -> Iterator[Differen
 
 
 def _refuses_patch(answer: dict[str, Any]) -> bool:
-    """Whether a server refuses the patch itself, and not the object that it would make: both answers have the same
-    status.
-    """
+    """Whether the server rejects the patch itself rather than the patched object; the status code is the same."""
     details = answer["body"].get("details") if isinstance(answer["body"], dict) else None
     causes = details.get("causes") if isinstance(details, dict) else None
     return any(cause.get("field") == "patch" for cause in causes or ())
@@ -70,13 +68,13 @@ def _keys(items: list[Any]) -> list[str]:
 
 
 def _causes(ours: list[Any], upstream: list[Any], field: str) -> Iterator[Difference]:
-    """Pairs the complaints of both servers about the same field, so that a missing one does not shift the others."""
+    """Pairs the errors of both servers about the same field, so that a missing one does not shift the others."""
     texts = [[json.dumps(item, sort_keys=True) for item in side] for side in (ours, upstream)]
     if set(texts[0]) == set(texts[1]):
         once = [list(dict.fromkeys(side)) for side in texts]
         yield Difference(f"{field}, {'order' if once[0] != once[1] else 'repeated'}", ours, upstream)
         return
-    # Repeated complaints count once here: if only their number differs, that was reported above.
+    # Repeated errors count once here: if only their number differs, that was reported above.
     mine = [json.loads(text) for text in dict.fromkeys(texts[0]) if text not in texts[1]]
     theirs = [json.loads(text) for text in dict.fromkeys(texts[1]) if text not in texts[0]]
     for names in (("field", "reason"), ("field",)):

@@ -1,6 +1,4 @@
-"""One request to one server. If a request needs a value from an earlier answer, each server gets the value from its own
-answer.
-"""
+"""Sends a request to one server. References to earlier responses are resolved per server."""
 
 import http.client
 import json
@@ -16,7 +14,7 @@ SERVED_SECONDS = 30.0
 #: Servers close connections that nobody uses.
 IDLE_SECONDS = 30.0
 KEPT = ("uid", "resourceVersion", "continue")
-#: `@name.uid@` stands for the uid in the answer that was kept as `name`.
+#: `@name.uid@` stands for the uid in the response that was saved as `name`.
 REFERENCE = re.compile(rf"@([a-z]+)\.({'|'.join(KEPT)})@")
 JSON = "application/json"
 _NOT_YET = (404, 429)
@@ -24,7 +22,10 @@ _NOT_YET = (404, 429)
 
 @dataclass(frozen=True)
 class ComparedRequest:
-    """`body` is sent as JSON unless it is bytes; `keep` is the name under which later requests refer to the answer."""
+    """A request for both servers.
+
+    `body` is sent as JSON unless it is bytes; `save_as` names the response for later references.
+    """
 
     method: str
     path: str
@@ -36,9 +37,9 @@ class ComparedRequest:
     until: str = ""
     #: For a watch: compares each event, not only the last one of each object.
     stepwise: bool = True
-    #: Sent even after the servers have decided differently, since it deletes what the case has made.
+    #: Sent even after the servers have diverged, since it deletes what the case has created.
     cleans: bool = False
-    #: Repeated for some seconds while the answer is 404 or 429: a custom kind is served a moment after its definition.
+    #: Retried on 404 or 429: a custom resource is served a moment after its CRD is created.
     awaited: bool = False
 
     def text(self) -> str:
@@ -62,7 +63,7 @@ class ComparedResponse:
 
 
 class Peer:
-    """One server and what it has answered. Not for several threads at a time."""
+    """A connection to one server, with values saved from its responses. Not thread-safe."""
 
     def __init__(self, name: str, port: int, tls: ssl.SSLContext) -> None:
         self.name = name
@@ -85,7 +86,7 @@ class Peer:
             connection.close()
         self._used = now
         path, data = self._filled(request.path, quoted=True), self._filled(request.text()).encode("latin-1")
-        if "&resourceVersion=&" in path:  # the object was refused, so that nothing will end the watch early
+        if "&resourceVersion=&" in path:  # the object was rejected, so nothing will end the watch early
             path = path.replace("&timeoutSeconds=2&", "&timeoutSeconds=1&")
         headers = {"Accept": request.accept, "User-Agent": "compare/1"}
         if request.body is not None:
@@ -95,7 +96,7 @@ class Peer:
             response = connection.getresponse()
         except (http.client.HTTPException, ConnectionError) as error:
             connection.close()
-            return ComparedResponse(0, {}, f"no answer: {type(error).__name__}")
+            return ComparedResponse(0, {}, f"no response: {type(error).__name__}")
         if request.until and response.status == 200:
             body: Any = _events(response, request.until)
             connection.close()

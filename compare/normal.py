@@ -1,4 +1,4 @@
-"""An answer without what differs by chance: identities, moments, revisions, generated names, allocated addresses.
+"""Masks nondeterministic values in responses: UIDs, timestamps, revisions, generated names, allocated addresses.
 
 Whether such a value is there at all, and its form, is still compared.
 """
@@ -26,7 +26,7 @@ _CHANCE = (
     (re.compile(r"^(Duplicate value: )3[0-2]\d{3}$"), r"\1<port>"),
     # Go writes invisible characters in two ways.
     (re.compile(r"\\x([0-9a-f]{2})"), r"\\u00\1"),
-    # If several bindings grant a right, the order in a cache decides which one is named, also in upstream.
+    # If several bindings grant access, the order in a cache decides which one is named, also in upstream.
     (re.compile(r"^RBAC: allowed by .*"), "RBAC: allowed"),
     (re.compile(r"\b0?xc[0-9a-f]{9}\b"), "<pointer>"),
     # Data of any form may have numbers beyond 64 bits, which are as exact as each decoder makes them.
@@ -65,10 +65,10 @@ _SERVERS = {
 VENDORS = "openshift-service-ca.crt"
 #: Names of objects that only this build has begin with one of these.
 _VENDORS_NAMES = ("openshift-", "system:openshift:")
-#: Events about the address that a refused Service has held for a moment, if upstream's controller saw it then.
+#: Events about the address that a rejected Service has held for a moment, if upstream's controller saw it then.
 _MOMENTARY = re.compile(r"10\.96\.\d+\.\d+\.[0-9a-f]{16}")
 _VENDORS_RULE = {"verbs": ["get"], "nonResourceURLs": ["/.well-known", "/.well-known/*"]}
-#: Lists of rights, whose order depends on a cache.
+#: Lists of permissions, whose order depends on a cache.
 _RULES = {"resourceRules", "nonResourceRules"}
 #: A reason that only this build gives in access reviews.
 _VENDORS_REASON = "proxy subresource changed to unsafeproxy"
@@ -117,7 +117,7 @@ def _place(key: str) -> str:
 
 
 class Normal:
-    """For the answers to one request; `now` tells moments of the run from those that were sent."""
+    """Normalizes the responses to one request. Timestamps close to `now` are masked."""
 
     def __init__(self, request: ComparedRequest, now: datetime) -> None:
         self._now = now

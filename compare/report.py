@@ -23,7 +23,7 @@ class DifferenceGroup:
 
 @dataclass
 class Report:
-    """`add` takes what one request showed; `write` prints the groups, the largest first."""
+    """Collects differences and prints them in groups."""
 
     groups: dict[tuple[str, str, str], DifferenceGroup] = field(default_factory=dict)
     accepted: Counter[Accepted] = field(default_factory=Counter)

@@ -1,4 +1,4 @@
-"""Both control planes, each an apiserver on its store, with equal flags and one set of certificates."""
+"""Both control planes, each an apiserver with its datastore, with equal flags and one set of certificates."""
 
 import os
 import signal
@@ -19,7 +19,10 @@ PROGRAMS = ("kube-apiserver", "kube-controller-manager", "etcd")
 
 @contextmanager
 def pair(folder: Path, upstream: Path | None) -> Iterator[tuple[Peer, Peer]]:
-    """(ours, upstream's), ready for requests. Without a folder of upstream's programs it is ours twice."""
+    """Starts both control planes and yields (ours, upstream's).
+
+    Without a directory of upstream binaries, both are ours.
+    """
     certificates = Certificates.create(folder / "pki", MASTERS)
     with ExitStack() as stack:
         peers = []
@@ -31,7 +34,7 @@ def pair(folder: Path, upstream: Path | None) -> Iterator[tuple[Peer, Peer]]:
 
 
 def stop_all() -> None:
-    """Ends every program that this process has started, so that no thread waits for its answers any longer."""
+    """Kills all child processes, so that no thread keeps waiting for a response."""
     for child in children(os.getpid()):
         with suppress(ProcessLookupError):
-            os.kill(child, signal.SIGKILL)  # upstream's apiserver ends slowly if its store has gone
+            os.kill(child, signal.SIGKILL)  # upstream's apiserver exits slowly without etcd

@@ -11,5 +11,5 @@ from component_base import compiled
 # httpx imports its command line client if it can, which costs every service more time and memory than httpx itself.
 sys.modules.setdefault("httpx._main", None)  # type: ignore[arg-type]
 
-#: Whether modules run as machine code, as a sentence for people.
+#: Human-readable status of the mypyc-compiled modules.
 COMPILED = compiled.prefer()

@@ -8,7 +8,7 @@ ETHERNET, IPV4, ARP, REQUEST = 1, 0x0800, 0x0806, 1
 
 
 def announcement(hardware: bytes, address: str) -> bytes:
-    """An Ethernet frame: an ARP request of `address` for itself (RFC 5227, section 3)."""
+    """Builds an Ethernet frame with an ARP request of `address` for itself (RFC 5227, section 3)."""
     packed = socket.inet_aton(address)
     head = struct.pack("!HHHBBH", ARP, ETHERNET, IPV4, len(hardware), len(packed), REQUEST)
     return BROADCAST_MAC + hardware + head + hardware + packed + bytes(6) + packed

@@ -23,7 +23,7 @@ _ISSUERS = _ANY.require_present(x509.BasicConstraints, Criticality.AGNOSTIC, Non
 
 
 def peer_certificates(connection: ssl.SSLObject | ssl.SSLSocket) -> tuple[bytes, ...]:
-    """The peer's certificate and the others that it has sent, in DER."""
+    """Returns the unverified certificate chain that the peer sent, leaf first, in DER."""
     found = connection._sslobj.get_unverified_chain() or ()  # type: ignore[union-attr]
     return tuple(one.public_bytes(_ssl.ENCODING_DER) for one in found)
 
@@ -57,13 +57,16 @@ def _has_issued(authority: x509.Certificate, certificate: x509.Certificate) -> b
     try:
         certificate.verify_directly_issued_by(authority)
         limited = any(isinstance(one.value, x509.NameConstraints) for one in authority.extensions)
-        return not limited and _may_issue(authority)  # the library judges limits
+        return not limited and _may_issue(authority)  # name constraints are left to the library
     except (InvalidSignature, ValueError, TypeError):
         return False
 
 
 def _may_issue(authority: x509.Certificate) -> bool:
-    """Whether the certificate may sign others; old CAs do not say so. Raises ValueError."""
+    """Returns whether the certificate may sign others.
+
+    Missing extensions, as in old CAs, allow it. Raises ValueError.
+    """
     values = [one.value for one in authority.extensions]
     return all(one.ca for one in values if isinstance(one, x509.BasicConstraints)) and all(
         one.key_cert_sign for one in values if isinstance(one, x509.KeyUsage)

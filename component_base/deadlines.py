@@ -12,12 +12,12 @@ T = TypeVar("T", bound=Hashable)
 
 
 class Deadlines(Generic[T]):
-    """Calls `late` with each item that has not ended `seconds` after it began."""
+    """Calls `on_expired` with each item that has not ended `timeout` seconds after it began."""
 
     def __init__(self, seconds: float, late: Callable[[T], None]) -> None:
         self._seconds = seconds
         self._late = late
-        #: When each thing began; oldest first.
+        #: The start time of each item, oldest first.
         self._running: dict[T, float] = {}
         self._timer: asyncio.TimerHandle | None = None
         #: The running loop, kept because looking it up is a system call.

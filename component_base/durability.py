@@ -29,7 +29,7 @@ def make_directories(directory: Path) -> None:
 
 def sync_filesystem(directory: Path) -> None:
     """Flushes the filesystem that contains `directory`; see syncfs(2). For a tree, this is faster than many fsyncs."""
-    import ctypes  # late: few of the processes that write files need it
+    import ctypes  # imported lazily: few processes need it
 
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:

@@ -32,7 +32,11 @@ def format_duration(seconds: float) -> str:
         return f"{_trim(seconds * 1e3)}ms" if seconds >= 1e-3 else f"{_trim(seconds * 1e6)}µs"
     minutes, rest = divmod(round(seconds, 9), 60)
     hours, minutes = divmod(int(minutes), 60)
-    return f"{hours}h" * bool(hours) + f"{minutes}m" * bool(hours or minutes) + f"{_trim(rest)}s"
+    if hours:
+        return f"{hours}h{minutes}m{_trim(rest)}s"
+    if minutes:
+        return f"{minutes}m{_trim(rest)}s"
+    return f"{_trim(rest)}s"
 
 
 def _trim(number: float) -> str:

@@ -17,10 +17,10 @@ Result = TypeVar("Result")
 
 UNEXPECTED_ERRORS = Counter(
     "skiff_unexpected_errors_total",
-    "Errors that nobody expected about single objects, by the work they met.",
+    "Unexpected errors while processing single objects, by operation.",
     ("work",),
 )
-#: So many failing objects are tracked. Beyond that, their errors may be logged again.
+#: The maximum number of failing objects tracked. Beyond that, their errors may be logged again.
 MAX_TRACKED_OBJECTS = 1000
 RETRY_SECONDS = 60.0
 
@@ -28,7 +28,7 @@ RETRY_SECONDS = 60.0
 class ErrorIsolator:
     """Catches, counts and logs unexpected errors per object.
 
-    `work` names the operation in the log and the metric; `tell` is called with an object's name at its first error.
+    `operation` is used in the log and the metric. `on_first_error` is called with an object's name.
     """
 
     def __init__(self, work: str, tell: Callable[[str], None] = lambda name: None) -> None:
@@ -47,7 +47,7 @@ class ErrorIsolator:
             self.over(name)
 
     def each(self, items: Mapping[str, Item], work: Callable[[Item], Result]) -> dict[str, Result]:
-        """Applies `work` to each item and returns the results by name, omitting items that failed."""
+        """Applies `function` to each item and returns the results by name, omitting items that failed."""
         done = {}
         for name, item in items.items():
             with self.of(name):
@@ -67,7 +67,7 @@ class ErrorIsolator:
         if len(self._open) >= MAX_TRACKED_OBJECTS:
             self._open.clear()
         self._open.add(name)
-        log.exception("%s: %s failed in a way nobody expected; the others go on", self._work, name)
+        log.exception("%s: %s failed with an unexpected error; skipping it", self._work, name)
         self._tell(name)
 
     def over(self, name: str) -> None:

@@ -18,9 +18,9 @@ from component_base.metric_types import DurationHistogram, Gauge
 
 log = logging.getLogger(__name__)
 
-#: Steps of the event loop that take so long are counted.
+#: Event-loop callbacks that take at least this long are counted.
 LONG_SECONDS = 0.2
-#: CPU time between two looks at what the event loop does: a step may have begun so much earlier.
+#: CPU time between two stack samples. A step may have started up to this long before it is detected.
 SAMPLE_CPU_SECONDS = 0.05
 #: The sampling interval under load. It doubles while idle, since wake-ups are the cost of idling.
 SAMPLE_SECONDS = 0.25
@@ -29,7 +29,7 @@ IDLE_SAMPLE_SECONDS = 4.0
 IDLE_CPU_SHARE = 0.02
 BUCKETS = (0.001, 0.0025, 0.005, 0.01, 0.02, 0.05, 0.1, 0.25, 0.5, 1.0)
 
-#: After a collection of young objects, the next one waits for so many more of them for each second that it took.
+#: The generation 0 threshold, in objects per second that the last collection took.
 OBJECTS_FOR_A_SECOND = 2_000_000
 PAUSES = DurationHistogram("skiff_gc_pause_seconds", "Pauses of the garbage collector", buckets=BUCKETS)
 LONGEST = Gauge("skiff_gc_pause_longest_seconds", "The longest pause of the garbage collector so far")
@@ -64,7 +64,7 @@ def watch_steps(clock: Clock) -> Callable[[], None]:
         took, noticed = now - (now if noticed is None else noticed), None  # None if one signal has interrupted another
         if took >= LONG_SECONDS:
             if (function,) not in LONG_STEPS.distributions:
-                log.info("the event loop was held up for %.1f s in %s; from now on only metrics tell", took, function)
+                log.info("event loop blocked for %.1f s in %s; repeats are only counted in metrics", took, function)
             LONG_STEPS.observe(took, function)
 
     signal.signal(signal.SIGPROF, look)
@@ -116,7 +116,7 @@ def watch_collector(clock: Clock) -> Callable[[], None]:
 
 
 async def watch_loop(clock: Clock, worked: Callable[[], float] = time.process_time) -> None:
-    """Samples event-loop lag forever. `worked` returns the CPU seconds that the process has used."""
+    """Samples event-loop lag forever. `cpu_time` returns the CPU seconds that the process has used."""
     pause = SAMPLE_SECONDS
     while True:
         before, due = worked(), clock.monotonic() + pause

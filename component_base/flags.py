@@ -32,7 +32,7 @@ def parse_strings(text: str) -> tuple[str, ...]:
 
 
 def parse_mapping(text: str, alone: str | None = None) -> dict[str, str]:
-    """Parses `a=1,b=2` into a dict. A key without a value gets the value `alone`. Raises ValueError."""
+    """Parses `a=1,b=2` into a dict. A key without a value gets `default_value`. Raises ValueError."""
     result = {}
     for pair in filter(None, text.split(",")):
         key, equals, value = pair.partition("=")
@@ -56,7 +56,7 @@ class Flag:
 
 
 class Values(dict[str, Any]):
-    """Parsed flag values by name. `given(name)` tells whether the user set a flag; `kinds` has each flag's type."""
+    """Parsed flag values by name. `is_set(name)` returns whether the user set a flag; `kinds` has each flag's type."""
 
     def __init__(
         self, values: Mapping[str, Any], given: frozenset[str], kinds: Mapping[str, str] | None = None
@@ -110,7 +110,7 @@ class FlagSet:
             try:
                 value = int(text, 0)
             except ValueError:
-                raise ValueError(f"{text!r} is not a whole number") from None
+                raise ValueError(f"{text!r} is not an integer") from None
             if minimum is not None and value < minimum:
                 raise ValueError(f"{value} is less than {minimum}")
             if maximum is not None and value > maximum:
@@ -147,7 +147,7 @@ class FlagSet:
     def switches(self, name: str, help: str, alone: str | None = None, known: Features | None = None) -> None:
         """Declares a flag of `name=true|false` pairs, such as --feature-gates.
 
-        `alone` is the value of a name without `=`; by default such a name is rejected.
+        `default_value` is the value of a name without `=`; by default such a name is rejected.
         """
 
         def parse(text: str) -> dict[str, bool]:

@@ -21,7 +21,7 @@ LOOK_SECONDS = 60.0
 BUSY_CPU_SECONDS = 1.0
 #: While idle, caches are cleared again whenever the process has used this many CPU seconds.
 CACHED_SECONDS = 10.0
-#: How often memory is returned after that: the store frees old revisions only after up to ten minutes.
+#: The number of trims after a busy period: the datastore frees old revisions only after up to ten minutes.
 TRIES = 12
 #: mallopt(3), from malloc.h.
 _M_ARENA_MAX, _M_MMAP_THRESHOLD, _M_TRIM_THRESHOLD = -8, -3, -1
@@ -63,7 +63,7 @@ def tune_heap() -> None:
 async def give_back(clock: Clock, worked: Callable[[], float] = time.process_time) -> None:
     """Periodically clears caches when idle and returns free memory to the operating system.
 
-    Runs forever, unless the C library lacks malloc_trim(3). `worked` returns the CPU seconds used so far.
+    Runs forever, unless the C library lacks malloc_trim(3). `cpu_time` returns the CPU seconds used so far.
     """
     trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
     if trim is None:
@@ -77,7 +77,7 @@ async def give_back(clock: Clock, worked: Callable[[], float] = time.process_tim
         if not is_busy and (was_busy or now - emptied >= CACHED_SECONDS):
             emptied = now
             empty_caches()
-            # Python looks for garbage only after many new objects, which a process at rest does not make.
+            # Python collects garbage only after many allocations, which an idle process does not make.
             gc.collect()
         was_busy = is_busy
         if now - before >= BUSY_CPU_SECONDS:

@@ -8,7 +8,7 @@ _OUTSIDE = {4: (socket.AF_INET, "192.0.2.1"), 6: (socket.AF_INET6, "2001:db8::1"
 
 
 def authority(host: str, port: int | str) -> str:
-    """HOST:PORT, with an IPv6 address in brackets."""
+    """Returns HOST:PORT, with an IPv6 address in brackets, like Go's net.JoinHostPort."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
@@ -26,7 +26,7 @@ def source_towards(address: str) -> str:
             found = str(probe.getsockname()[0])
     except OSError:
         return ""
-    return "" if found in ("0.0.0.0", "::") else found  # a way, but no address
+    return "" if found in ("0.0.0.0", "::") else found  # a route without a source address
 
 
 def has_address(text: str) -> bool:

@@ -52,7 +52,7 @@ async def isolated(key: Hashable, work: Callable[..., Result], *arguments: Any) 
 
 
 async def probe(path: str, work: Callable[..., Result], *arguments: Any, timeout: float | None = None) -> Result:
-    """Like `isolated`, for a short call on `path`. Raises TimeoutError, an OSError, after `timeout` seconds."""
+    """Like `run_isolated`, for a short call on `path`. Raises TimeoutError, an OSError, after `timeout` seconds."""
     try:
         async with asyncio.timeout(timeout or PROBE_SECONDS):
             return await isolated(path, work, *arguments)

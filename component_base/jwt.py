@@ -21,7 +21,7 @@ from component_base.private_keys import load_key, signs
 if TYPE_CHECKING:
     from jwt import api_jws, api_jwt, exceptions
 else:
-    defer_package_init("jwt")  # as a whole it loads Python's HTTP clients
+    defer_package_init("jwt")  # its __init__ imports Python's HTTP clients
     api_jws, api_jwt, exceptions = lazily("jwt.api_jws"), lazily("jwt.api_jwt"), lazily("jwt.exceptions")
 
 PublicKey = rsa.RSAPublicKey | ec.EllipticCurvePublicKey
@@ -67,7 +67,7 @@ def algorithm(key: object) -> str:
         return "RS256"
     if isinstance(key, ec.EllipticCurvePublicKey | ec.EllipticCurvePrivateKey) and key.curve.name in _ALGORITHMS:
         return _ALGORITHMS[key.curve.name]
-    raise ValueError("only RSA and NIST ECDSA keys are understood")
+    raise ValueError("only RSA and NIST ECDSA keys are supported")
 
 
 def sign(claims: Mapping[str, Any], key: PrivateKey) -> str:
@@ -112,9 +112,9 @@ def load_public_keys(path: str | Path) -> list[VerificationKey]:
                 key = serialization.load_pem_public_key(block)
             keys.append(VerificationKey(key, key_id(key), algorithm(key)))
         except (ValueError, TypeError) as error:
-            raise ValueError(f"{path} holds a key that cannot be used: {error}") from error
+            raise ValueError(f"{path} contains an invalid key: {error}") from error
     if not keys:
-        raise ValueError(f"{path} holds no PEM key")
+        raise ValueError(f"{path} contains no PEM key")
     return keys
 
 

@@ -3,7 +3,7 @@
 if TYPE_CHECKING:
     import httpx
 else:
-    httpx = lazily("httpx")
+    httpx = lazy_import("httpx")
 """
 
 import importlib.util

@@ -7,7 +7,7 @@ import socket
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
-#: IN_CLOSE_WRITE, IN_CREATE, IN_DELETE, IN_MOVED_FROM and IN_MOVED_TO, only for folders.
+#: IN_CLOSE_WRITE, IN_CREATE, IN_DELETE, IN_MOVED_FROM, IN_MOVED_TO and IN_ONLYDIR.
 _FILES_CHANGE = 0x8 | 0x100 | 0x200 | 0x40 | 0x80 | 0x01000000
 
 
@@ -54,7 +54,7 @@ def process_descriptor(pid: int) -> int:
     """Returns a pidfd, which becomes readable when the process exits; see pidfd_open(2). Raises ProcessLookupError."""
     if hasattr(os, "pidfd_open"):
         return os.pidfd_open(pid)
-    return _call("syscall", 434, pid, 0)  # its number on all processors; older C libraries have no function for it
+    return _call("syscall", 434, pid, 0)  # the same number on all architectures; older C libraries have no wrapper
 
 
 def _call(name: str, *arguments: object) -> int:

@@ -21,10 +21,10 @@ def listener(protocol: str, port: int, addresses: Iterable[str], proc: Path = Pa
             for directory in proc.iterdir():
                 if not directory.name.isdigit():
                     continue
-                with contextlib.suppress(OSError):  # it has ended meanwhile
+                with contextlib.suppress(OSError):  # the process has exited
                     if any(os.readlink(entry) == f"socket:[{inode}]" for entry in (directory / "fd").iterdir()):
                         return f"{(directory / 'comm').read_text().strip()} (pid {directory.name})"
-            return "a program of the host"
+            return "a host process"
     return ""
 
 

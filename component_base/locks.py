@@ -6,7 +6,7 @@ from weakref import WeakValueDictionary
 
 
 class Locks:
-    """One asyncio lock per key: `async with locks.of(name): …`."""
+    """One asyncio lock per key: `async with locks.for_key(name): …`."""
 
     def __init__(self) -> None:
         #: A lock exists as long as somebody holds it or waits for it.

@@ -12,7 +12,7 @@ log = logging.getLogger(__name__)
 Key = TypeVar("Key", bound=Hashable)
 Measurement = TypeVar("Measurement")
 
-#: Measurements at once; each reads the disk that others need.
+#: Limits concurrent measurements, which compete for disk I/O.
 PARALLEL = 4
 #: How long a caller waits for a key's first measurement; most finish at once.
 FIRST_WAIT_SECONDS = 0.2
@@ -24,9 +24,9 @@ class MeasurementCache(Generic[Key, Measurement]):
     """A per-key cache of slow measurements, refreshed in the background."""
 
     def __init__(self, measure: Callable[[Key], Awaitable[Measurement | None]], clock: Clock, period: float) -> None:
-        """`period`: the least seconds between two measurements of the same thing."""
+        """`period` is the minimum interval between two measurements of a key, in seconds."""
         self._measure, self._clock, self._period = measure, clock, period
-        #: When the figure was made, and when it is made again if somebody asks.
+        #: By key: (Unix time of the measurement, monotonic time of the next refresh, value).
         self._known: dict[Key, tuple[float, float, Measurement | None]] = {}
         self._running: set[Key] = set()
         self._slots = asyncio.Semaphore(PARALLEL)
@@ -40,7 +40,7 @@ class MeasurementCache(Generic[Key, Measurement]):
         if first := [task for key, task in tasks.items() if key not in known]:
             await asyncio.wait(first, timeout=FIRST_WAIT_SECONDS)
         for key in [key for key, (_, again, _) in known.items() if now - again > 10 * self._period and key not in keys]:
-            del known[key]  # nobody has asked for it for long
+            del known[key]  # not requested for a long time
         found = {key: known[key] for key in keys if key in known}
         return {key: (at, figure) for key, (at, _, figure) in found.items() if figure is not None}
 
@@ -51,7 +51,7 @@ class MeasurementCache(Generic[Key, Measurement]):
                 began = self._clock.monotonic()
                 try:
                     figure = await self._measure(key)
-                except Exception as error:  # noqa: BLE001 - one that cannot be measured keeps no other from it
+                except Exception as error:  # noqa: BLE001 - one failed measurement must not affect the others
                     log.info("cannot measure %s: %s", key, error)
                 ended = self._clock.monotonic()
             self._known[key] = self._clock.now(), ended + max(self._period, (ended - began) / SHARE), figure

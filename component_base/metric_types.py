@@ -23,7 +23,7 @@ class Counter:
         publish(self._families)
 
     def add(self, *values: str, by: float = 1) -> None:
-        """Increments the counter. `values` are the label values, in order."""
+        """Increments the counter of these label values."""
         self.counts[values] = self.counts.get(values, 0) + by
 
     def _families(self) -> Iterator[Family]:

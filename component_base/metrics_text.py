@@ -1,7 +1,7 @@
-"""Metrics written directly as text.
+"""Writes metrics directly in the Prometheus text format.
 
-A sample costs a twentieth of what the types of Prometheus' library need, which also brings a web server with it. Some
-of upstream's counters do not end in `_total`. `metrics.exposition` collects everything registered with `publish`.
+A sample costs a twentieth of one in the Prometheus client library, which also imports a web server. Some of upstream's
+counters do not end in `_total`. `metrics.exposition` collects everything passed to `register_collector`.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -17,7 +17,7 @@ class Family:
     def __init__(
         self, name: str, kind: str, about: str, samples: Iterable[tuple[str, float]] = (), at: float | None = None
     ) -> None:
-        """`kind`: counter, gauge or histogram. `at`: when the values were measured, if not just now."""
+        """`kind` is counter, gauge or histogram. `timestamp` is the Unix time of the samples, if not now."""
         self._name = name
         self._stamp = "" if at is None else f" {int(at * 1000)}"
         self._lines = [f"# HELP {name} {about}\n# TYPE {name} {kind}\n"]

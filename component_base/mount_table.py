@@ -32,9 +32,7 @@ def file_system_options(point: str, mountinfo: str) -> list[str]:
 
 
 def points_below(path: str, mountinfo: str, itself: bool = False) -> list[str]:
-    """The mount points below the path, in the order in which they were mounted. With `itself`, the path too, once for
-    each mount on it.
-    """
+    """Returns the mount points under a path, in mount order. `include_self` adds the path once for each mount on it."""
     return [at for at, _ in _mounts(mountinfo) if at.startswith(path + "/") or (itself and at == path)]
 
 
@@ -78,7 +76,7 @@ def has_disk(number: int, mountinfo: str) -> bool:
 
 
 def _mounts(mountinfo: str) -> Iterator[tuple[str, list[str]]]:
-    """Mount point and fields of each."""
+    """Yields the mount point and the fields of each line."""
     for line in filter(None, mountinfo.split("\n")):
         fields = line.split(" ")
         yield _unescape(fields[4]), fields

@@ -58,7 +58,7 @@ def bind_idmapped(source: str, target: str, namespace: str) -> None:
     users = os.open(namespace, os.O_RDONLY | os.O_CLOEXEC)
     try:
         wanted = struct.pack("4Q", _IDMAP, 0, 0, users)
-        what = f"bind {source} on {target} for other users"
+        what = f"bind {source} on {target} with ID mapping"
         check_call(tree < 0, what)
         check_call(_libc.syscall(_MOUNT_SETATTR, tree, b"", _EMPTY_PATH, wanted, len(wanted)), what)
         check_call(_libc.syscall(_MOVE_MOUNT, tree, b"", _HERE, target.encode(), _MOVE_EMPTY_PATH), what)

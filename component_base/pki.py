@@ -23,11 +23,11 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from component_base.clock import Clock, SystemClock
 from component_base.durability import make_directories, sync_directory
 
-#: The types of foreign public keys that we certify.
+#: The public key types that the CA signs.
 PublicKey = ec.EllipticCurvePublicKey | rsa.RSAPublicKey | ed25519.Ed25519PublicKey
 CA_DAYS = 3650
 LEAF_DAYS = 365
-#: Certificates begin earlier by this, those for a year or more by a day a year: the clock may be set back soon after.
+#: notBefore is backdated by this, or by one day per year of validity, in case the clock is set back soon after.
 BACKDATE = datetime.timedelta(minutes=5)
 
 
@@ -186,7 +186,7 @@ _KEY_USAGES = (
 
 
 def _key_usage(chosen: Collection[str]) -> x509.KeyUsage:
-    """The last two mean nothing without a key agreement."""
+    """Builds the KeyUsage extension. encipher_only and decipher_only are dropped without key_agreement."""
     known = _KEY_USAGES if "key_agreement" in chosen else _KEY_USAGES[:-2]
     return x509.KeyUsage(*(name in chosen and name in known for name in _KEY_USAGES))
 

@@ -2,7 +2,7 @@
 
 `cryptography` checks whether the factors of an RSA key are prime. This takes up to a second for 4096 bits and minutes
 for longer keys, and it blocks the whole process. Without this check OpenSSL might hang when it uses the key, so
-`load_key` looks at the numbers itself, and `signs` tries the key.
+`load_key` checks the parameters itself, and `can_sign` tests the key.
 """
 
 from cryptography.exceptions import InvalidSignature
@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 
-#: OpenSSL uses no longer RSA keys.
+#: The largest RSA key that OpenSSL supports.
 MAX_RSA_BITS = 16384
 
 
@@ -21,7 +21,7 @@ def load_key(pem: bytes) -> PrivateKeyTypes:
     """
     key = serialization.load_pem_private_key(pem, password=None, unsafe_skip_rsa_key_validation=True)
     if isinstance(key, rsa.RSAPrivateKey) and not _is_sound(key.private_numbers()):
-        raise ValueError("the numbers of this RSA key do not belong together")
+        raise ValueError("inconsistent RSA key parameters")
     return key
 
 

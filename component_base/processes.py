@@ -23,7 +23,7 @@ def start_ticks(pid: int) -> str:
 
     With the PID, this identifies a process even across exec(2), during which its command line is briefly empty.
     """
-    # The name stands in brackets and may have spaces; the state is the first word after it.
+    # comm is in parentheses and may contain spaces; the state is the first field after it.
     words = text_of(Path(f"/proc/{pid}/stat")).rpartition(")")[2].split()
     return "" if not words or words[0] == "Z" else words[19]
 
@@ -43,9 +43,9 @@ def children(pid: int) -> list[int]:
 
 
 def server_of(path: str) -> int:
-    """The id of the process that listens on a unix socket; 0 if none does, or if too many connections wait for it."""
+    """Returns the PID that listens on a unix socket, or 0 if there is none or its backlog is full."""
     with contextlib.suppress(OSError), connected(path) as probe:
-        return probe.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED)  # the id is the first number of the answer
+        return probe.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED)  # the PID is the first field of struct ucred
     return 0
 
 
@@ -93,6 +93,6 @@ def describe_exit(code: int) -> str:
     if code >= 0:
         return f"exited with code {code}"
     try:
-        return f"was ended by {signal.Signals(-code).name}"
+        return f"was killed by {signal.Signals(-code).name}"
     except ValueError:
-        return f"was ended by signal {-code}"
+        return f"was killed by signal {-code}"

@@ -1,6 +1,6 @@
-"""httpx through the proxies of the environment, chosen for each request as kubectl and containerd choose them.
+"""An httpx transport that selects proxies from the environment like kubectl and containerd.
 
-httpx itself ignores ranges of addresses in NO_PROXY, and asks the proxy for what is on this host, too.
+httpx itself ignores CIDRs in NO_PROXY, and also proxies requests to localhost.
 """
 
 import os

@@ -25,13 +25,16 @@ class Rng(Protocol):
     def getrandbits(self, k: int) -> int: ...
 
 
-#: A forked process begins without any.
+#: Pregenerated UUIDs, cleared in a forked child.
 _uuids: list[str] = []
 os.register_at_fork(after_in_child=_uuids.clear)
 
 
 def uuid4() -> str:
-    """A random UUID as text (RFC 9562). Every request needs one, and 128 at once cost less than a dozen of `uuid`."""
+    """Returns a random UUID (RFC 9562).
+
+    They are generated 128 at a time, which costs less than a dozen `uuid.uuid4` calls.
+    """
     try:
         return _uuids.pop()
     except IndexError:

@@ -2,7 +2,7 @@
 
 A handler has a method for each rpc, named in snake_case. Unary: `async def range(self, request, context)` returns the
 response. Streaming responses: an async generator. A streaming request arrives as an async iterator. Handlers reject a
-call by raising `RpcError`. `http2.host` serves such objects; in tests grpcio's server does so as well.
+call by raising `RpcError`. `http2.server` serves such objects; in tests grpcio's server does, too.
 
 A task for each call costs more than most short calls themselves. A handler may therefore have `begin_range(message,
 call) -> bool` in addition to a unary `range`: a plain function that gets the undecoded request. It returns True if it

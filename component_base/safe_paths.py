@@ -23,7 +23,7 @@ class DirectoryMovedError(OSError):
 def enter(parent: int, name: str, make: int | None = None) -> int:
     """Opens the entry `name` of the directory `parent` (O_PATH).
 
-    With `make`, a missing entry is created as a directory with this mode. Raises OSError with ELOOP for a symlink.
+    With `mkdir_mode`, a missing entry is created as a directory. Raises OSError with ELOOP for a symlink.
     """
     flags = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
     try:
@@ -45,7 +45,7 @@ def enter(parent: int, name: str, make: int | None = None) -> int:
 def walk_down(root: str | os.PathLike[str], names: Sequence[str], make: int | None = None) -> int:
     """Opens the path components `names` below `root` one by one, and returns the last descriptor (O_PATH).
 
-    Only `root` may contain symlinks. `make` and errors are as in `enter`.
+    Only `root` may contain symlinks. `mkdir_mode` and errors are as in `open_child`.
     """
     here = os.open(root, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
     for name in names:
@@ -60,9 +60,9 @@ def walk_down(root: str | os.PathLike[str], names: Sequence[str], make: int | No
 def open_no_symlinks(
     path: str | os.PathLike[str], own: int, flags: int, mode: int = 0o666, make: int | None = None
 ) -> int:
-    """Opens a file, raising OSError with ELOOP if any of the last `own` path components is a symlink.
+    """Opens a file, raising OSError with ELOOP if any of the last `untrusted_depth` path components is a symlink.
 
-    `make` creates missing directories, those among the last `own` components with this mode.
+    With `mkdir_mode`, missing directories are created, the untrusted ones with that mode.
     """
     parts = os.fspath(path).split("/")
     own = min(own, len(parts) - 1)
@@ -84,7 +84,7 @@ def deepest_first(root: int, through_mounts: bool = False) -> Iterator[tuple[int
     """
     mount = None if through_mounts else _mount_id(root)
     here = os.open(".", _DIRECTORY_FLAGS, dir_fd=root)
-    #: For each folder on the way down: its identity, the name at which we go on, and the subfolders still to visit.
+    #: For each ancestor: its (device, inode), the child being visited, and the subdirectories still to visit.
     above: list[tuple[tuple[int, int], str, list[str]]] = []
     try:
         others, directories = _content(here)
@@ -110,7 +110,7 @@ def deepest_first(root: int, through_mounts: bool = False) -> Iterator[tuple[int
                 os.close(here)
                 here = parent
                 if _identity(here) != identity:
-                    raise DirectoryMovedError(errno.ESTALE, "the folder was moved while it was worked on", name)
+                    raise DirectoryMovedError(errno.ESTALE, "directory was moved during the walk", name)
                 yield here, name
             else:
                 return

@@ -14,7 +14,7 @@ from component_base import certificate_chains
 from component_base.clock import SystemClock
 from component_base.linux import memory_file
 
-#: OpenSSL's numbers, which readers of the errors know.
+#: OpenSSL's certificate verification error codes.
 EXPIRED, UNKNOWN, PURPOSE, HOSTNAME = 10, 20, 26, 62
 _KNOWN = frozenset(
     {
@@ -127,7 +127,7 @@ def verification_error(
 
 
 def _is_for(certificate: x509.Certificate, name: str) -> bool:
-    """Only alternative names count, never the subject; a star stands for the whole first label (RFC 6125)."""
+    """Matches `name` against the SANs, never the subject. A wildcard covers the whole first label (RFC 6125)."""
     try:
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except x509.ExtensionNotFound:
@@ -142,6 +142,6 @@ def _is_for(certificate: x509.Certificate, name: str) -> bool:
 
 
 def load_pair(context: ssl.SSLContext, pem: bytes) -> None:
-    """Loads a certificate and its key, which touch no disk. Raises SSLError."""
+    """Loads a PEM certificate and key into the context without writing them to disk. Raises SSLError."""
     with open(memory_file(pem), "rb") as file:
         context.load_cert_chain(f"/proc/self/fd/{file.fileno()}")

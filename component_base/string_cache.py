@@ -9,14 +9,12 @@ from component_base.free_memory import empty_at_rest
 P = ParamSpec("P")
 Result = TypeVar("Result")
 
-#: The most characters of all arguments together; names have at most 253, with a domain in front 317.
+#: The maximum total length of the arguments. Names have at most 253 characters, qualified names 317.
 LONGEST = 512
 
 
 def cached_if_short(most: int, longest: int = LONGEST) -> Callable[[Callable[P, Result]], Callable[P, Result]]:
-    """Like functools.lru_cache with `most` entries, but bypassed for long input. Positional arguments must
-    be strings.
-    """
+    """Like functools.lru_cache, but bypassed for long input. Positional arguments must be strings."""
 
     def decorate(function: Callable[P, Result]) -> Callable[P, Result]:
         kept = lru_cache(maxsize=most)(function)

@@ -62,7 +62,7 @@ async def run_program(
 ) -> ProcessResult:
     """Runs a command to completion with `data` on stdin. Raises OSError if it cannot be started.
 
-    Raises TimeoutError after `seconds`, and TooLarge after `MAX_OUTPUT` bytes. In both cases, and on cancellation, the
+    Raises TimeoutError after `timeout`, and TooLarge after `MAX_OUTPUT` bytes. In both cases, and on cancellation, the
     process is killed.
     """
     # Files in memory: unlike pipes they never fill up, and nobody can keep them open.
@@ -87,5 +87,5 @@ async def run_program(
             code = process.poll()
         if limit.is_exceeded():
             raise TooLarge(MAX_OUTPUT, f"the output of {command[0]}")
-        assert code is not None, "it has ended"
+        assert code is not None, "the process has exited"
         return ProcessResult(code, os.pread(output.fileno(), MAX_OUTPUT, 0), os.pread(errors.fileno(), MAX_OUTPUT, 0))

@@ -1,4 +1,4 @@
-"""Tasks that serve a block of code, and end with it."""
+"""Background tasks that are cancelled when their block exits."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Coroutine

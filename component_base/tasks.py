@@ -25,7 +25,7 @@ Result = TypeVar("Result")
 
 _running: set[asyncio.Task[Any]] = set()
 _task_errors = ErrorIsolator("tasks")
-#: The pause before a task that failed begins again; it doubles each time.
+#: The exponential backoff before a failed task is restarted, in seconds.
 FIRST_DELAY, MAX_DELAY = 1.0, 60.0
 
 
@@ -56,7 +56,7 @@ def run_service(main: Callable[[asyncio.Event], Awaitable[int | None]]) -> int:
 
         for number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(number, on_signal)
-        spawn(give_back(SystemClock()), "give free memory back")
+        spawn(give_back(SystemClock()), "release free memory")
         watched = watch_steps(SystemClock())
         try:
             return await task or 0
@@ -69,7 +69,7 @@ def run_service(main: Callable[[asyncio.Event], Awaitable[int | None]]) -> int:
         with asyncio.Runner(loop_factory=new_loop) as runner:
             return runner.run(shell())
     except Exception:  # the one place in a process that catches everything
-        log.exception("the service ends because of an error it did not expect")
+        log.exception("exiting after an unhandled exception")
         return 1
 
 
@@ -97,13 +97,13 @@ async def all_of(*work: Awaitable[Any]) -> None:
     """Waits for all of `work`, even if one fails. Then raises the first error, and logs the others."""
     errors = [one for one in await asyncio.gather(*work, return_exceptions=True) if isinstance(one, BaseException)]
     for further in errors[1:]:
-        log.warning("besides another failure: %s", further)
+        log.warning("additional error: %s", further)
     if errors:
         raise errors[0]
 
 
 async def for_each(items: Sequence[Item], work: Callable[[Item], Awaitable[object]], at_once: int) -> None:
-    """Runs `work` on each item, at most `at_once` concurrently.
+    """Runs `work` on each item, at most `concurrency` at a time.
 
     After a failure no new item is started. The first error is raised when the running ones have finished.
     """
@@ -143,7 +143,7 @@ async def restart_on_failure(work: Callable[[], Awaitable[None]], name: str, clo
 
 
 async def wait_at_most(seconds: float | None, event: asyncio.Event, clock: Clock) -> None:
-    """Returns when `event` is set or the time is over; None is for ever."""
+    """Waits until `event` is set or `timeout` seconds have passed. None disables the timeout."""
     await (event.wait() if seconds is None else first_of(clock.sleep(seconds), event.wait()))
 
 
@@ -155,7 +155,7 @@ async def clock_changed(clock: Clock) -> None:
     ahead = clock.now() - clock.monotonic()
     while abs(change := clock.now() - clock.monotonic() - ahead) < 10.0:
         await clock.sleep(15.0)
-    log.info("the clock was set, or this host has slept: it is %.0f s later than expected", change)
+    log.info("wall clock jumped by %.0f s: it was set, or the host was suspended", change)
 
 
 def spawn(work: Coroutine[Any, Any, Any], name: str) -> asyncio.Task[Any]:

@@ -1,7 +1,7 @@
-"""Whether the host at the other end of a TCP connection is there at all.
+"""Detects that the host at the other end of a TCP connection is unreachable.
 
-A busy process keeps silent, but the kernel of its host acknowledges what arrives within milliseconds. So a host that
-acknowledges nothing has lost its power or its network. Asking our own kernel costs one system call and no packet.
+A busy process may not respond, but its kernel acknowledges packets within milliseconds. So a host that acknowledges
+nothing has lost power or network. The check costs one system call and no packet.
 """
 
 import socket
@@ -29,7 +29,7 @@ def is_peer_unreachable(connection: Any) -> bool:
     except (OSError, ValueError):  # the socket is closed (ValueError: by uvloop), or is not TCP
         return False
     probes, waiting, milliseconds, accepted = _FIELDS.unpack(found.ljust(_FIELDS.size, b"\0"))
-    # What a firewall on this host drops was never sent for the kernel, which then probes the connection. It also probes
-    # a peer that accepts nothing at present.
+    # Packets dropped by a local firewall count as unsent, and the kernel then sends probes. It also probes a peer with
+    # a zero window.
     is_blocked = probes and accepted
     return bool(waiting or is_blocked) and milliseconds >= 1000 * ACK_TIMEOUT_SECONDS

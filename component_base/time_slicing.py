@@ -12,7 +12,7 @@ class TimeSliceQueue:
     """Resumes one waiting task per event-loop iteration, in FIFO order."""
 
     def __init__(self) -> None:
-        #: The first one may have had its turn already: it is removed later, so that nobody else starts to grant turns.
+        #: The first waiter may be done already. It is removed later, so that `_resume_next` is not scheduled twice.
         self._waiting: deque[asyncio.Future[None]] = deque()
 
     async def next(self) -> None:

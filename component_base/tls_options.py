@@ -40,7 +40,7 @@ class TlsOptions:
 
     def limit(self, context: ssl.SSLContext) -> None:
         older = [_SUITES[name] for name in self.suites if name in _SUITES]
-        # With suites of TLS 1.3 alone, no older version has one that is allowed.
+        # If only TLS 1.3 suites are listed, older versions have no usable suite.
         context.minimum_version = ssl.TLSVersion.TLSv1_3 if self.suites and not older else self.least
         context.maximum_version = self.most
         context.set_ciphers(":".join(older) or _DEFAULT_CIPHERS)

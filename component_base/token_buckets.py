@@ -1,4 +1,4 @@
-"""How often something may happen: a token bucket for each key."""
+"""Rate limiting with a token bucket per key."""
 
 from collections import OrderedDict
 
@@ -6,12 +6,12 @@ from collections import OrderedDict
 class TokenBuckets:
     """A per-key rate limiter: `rate` tokens per second, up to `burst`.
 
-    Beyond `most` keys, the least recently used bucket is dropped, and starts full again.
+    Beyond `max_keys` keys, the least recently used bucket is dropped, and starts full again.
     """
 
     def __init__(self, rate: float, burst: int, most: int) -> None:
         self._rate, self._burst, self._most = rate, burst, most
-        #: How many tokens were there, and when.
+        #: By key: (tokens, time of the last update).
         self.known: OrderedDict[object, tuple[float, float]] = OrderedDict()
 
     def _tokens(self, key: object, now: float) -> float:

@@ -40,6 +40,7 @@ empty_at_rest(small_varint.cache_clear)
 
 
 def sized(tag: bytes, payload: bytes) -> bytes:
+    """Encodes a length-delimited protobuf field."""
     return tag + small_varint(len(payload)) + payload
 
 

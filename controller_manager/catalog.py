@@ -59,9 +59,10 @@ from kubeclient.rest import RestClient
 from kubeclient.runner import Controller, ControllerRunner, ImperativeController
 
 PROGRAM = "controller_manager"
-#: A recorder tries for two minutes to write an event.
+#: An event recorder retries a write for two minutes.
 EVENT_FLUSH_SECONDS = 150.0
-#: Workers where each node or pod is a key: hundreds come at once, and a busy apiserver takes a second for each.
+#: Worker count for controllers keyed by node or pod: hundreds of keys arrive at once, and a busy apiserver takes a
+#: second for each.
 MANY_WORKERS = 32
 
 
@@ -109,9 +110,11 @@ def _ipam(parts: ControllerContext) -> Controller | None:
         return None
     if not values["cluster-cidr"]:
         fail(PROGRAM, "--cluster-cidr is required with --allocate-node-cidrs")
-    single, four, six = (values[f"node-cidr-mask-size{end}"] for end in ("", "-ipv4", "-ipv6"))
+    single = values["node-cidr-mask-size"]
+    four = values["node-cidr-mask-size-ipv4"]
+    six = values["node-cidr-mask-size-ipv6"]
     if single and "," in values["cluster-cidr"]:
-        fail(PROGRAM, "--node-cidr-mask-size: with two ranges, use --node-cidr-mask-size-ipv4 and -ipv6")
+        fail(PROGRAM, "--node-cidr-mask-size: in a dual-stack cluster, use --node-cidr-mask-size-ipv4 and -ipv6")
     masks = {4: single or four, 6: single or six}
     try:
         return NodeIpamController(parts.informers, values["cluster-cidr"], masks, values["service-cluster-ip-range"])
@@ -153,7 +156,7 @@ def _signing(parts: ControllerContext) -> ImperativeController | None:
     own = {signer: _load_ca(values, f"cluster-signing-{short}") for short, signer in SIGNERS.items()}
     signer_cas = {signer: ca for signer, ca in own.items() if ca is not None}
     if general is not None and signer_cas:
-        fail(PROGRAM, "--cluster-signing-cert-file: give it alone, or --cluster-signing-SIGNER-cert-file for each")
+        fail(PROGRAM, "--cluster-signing-cert-file: cannot be combined with --cluster-signing-SIGNER-cert-file")
     if general is not None:
         signer_cas = dict.fromkeys(own, general)
     if not signer_cas:
@@ -162,12 +165,17 @@ def _signing(parts: ControllerContext) -> ImperativeController | None:
 
 
 def _autoscaler(parts: ControllerContext) -> ImperativeController:
-    values, start = parts.values, "horizontal-pod-autoscaler"
+    values = parts.values
     startup_delays = StartupDelays(
-        values[f"{start}-cpu-initialization-period"], values[f"{start}-initial-readiness-delay"]
+        values["horizontal-pod-autoscaler-cpu-initialization-period"],
+        values["horizontal-pod-autoscaler-initial-readiness-delay"],
     )
-    stabilization, tolerance = values[f"{start}-downscale-stabilization"], values[f"{start}-tolerance"]
-    settings = AutoscalerSettings(values[f"{start}-sync-period"], stabilization, tolerance, startup_delays)
+    settings = AutoscalerSettings(
+        values["horizontal-pod-autoscaler-sync-period"],
+        values["horizontal-pod-autoscaler-downscale-stabilization"],
+        values["horizontal-pod-autoscaler-tolerance"],
+        startup_delays,
+    )
     return HorizontalPodAutoscalerController(parts.informers, parts.client, parts.recorder, settings)
 
 
@@ -180,7 +188,7 @@ def _load_balancer(parts: ControllerContext) -> Controller:
 
 
 def _gateway(parts: ControllerContext) -> Controller:
-    """Only our own load balancer without a pool gives several Services the same addresses."""
+    """Builds the Gateway controller. Services share IPs only with the built-in load balancer without an IP pool."""
     pool, controllers = parts.values["load-balancer-pool"], enabled_controllers(parts.values["controllers"])
     is_shared = not pool and "load-balancer-controller" in controllers
     return GatewayController(parts.informers, parts.client, parts.clock, is_shared=is_shared)
@@ -191,7 +199,7 @@ def _load_ca(values: Values, prefix: str) -> CertificateAuthority | None:
     if not certificate and not key:
         return None
     if not certificate or not key:
-        fail(PROGRAM, f"--{prefix}-cert-file and --{prefix}-key-file belong together; give both")
+        fail(PROGRAM, f"--{prefix}-cert-file and --{prefix}-key-file must be specified together")
     try:
         return CertificateAuthority.load(Path(certificate), Path(key))
     except (OSError, ValueError) as error:
@@ -346,7 +354,8 @@ def enabled_controllers(wanted: tuple[str, ...]) -> list[str]:
     """Returns the controllers that --controllers enables; * omits those off by default. Exits on an unknown name."""
     named = {name.removeprefix("-") for name in wanted} - {"*"}
     if unknown := named - ENTRIES.keys():
-        fail(PROGRAM, f"--controllers: {min(unknown)!r} is no controller; there are {', '.join(sorted(ENTRIES))}")
+        known = ", ".join(sorted(ENTRIES))
+        fail(PROGRAM, f"--controllers: {min(unknown)!r} is not in the list of known controllers: {known}")
     on = ENTRIES.keys() - OFF_BY_DEFAULT if "*" in wanted else set()
     return [name for name in ENTRIES if f"-{name}" not in wanted and (name in on or name in wanted)]
 
@@ -357,11 +366,11 @@ class ControllerManager:
     def __init__(
         self, values: Values, client: RestClient, clock: Clock, of_account: Callable[[str], RestClient] | None = None
     ) -> None:
-        """`of_account` returns the client with which an account of kube-system writes; reads always use `client`."""
+        """`client_for_account` returns the write client of a kube-system ServiceAccount; reads always use `client`."""
         self._recorders = [EventRecorder(client, "controllermanager", "", clock)]
         self._informers = InformerFactory(client, clock, self._recorders[0])
         self.runners: list[ControllerRunner] = []
-        #: Those that watch kinds which come and go.
+        #: Controllers that start and stop watches as API resources are added and removed.
         self._followers: list[GarbageCollector | GatewayController] = []
         for name in enabled_controllers(values["controllers"]):
             entry = ENTRIES[name]
@@ -388,7 +397,8 @@ class ControllerManager:
                 for runner in self.runners:
                     group.create_task(runner.run())
         finally:
-            # After a host's sleep its network may return later than the time: events wait longer than controllers run.
+            # After a suspend, the network may come back later than the clock jumps, so the recorders outlive the
+            # controllers.
             for task in recorder_tasks:
                 asyncio.get_running_loop().call_later(EVENT_FLUSH_SECONDS, task.cancel)
 

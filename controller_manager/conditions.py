@@ -26,7 +26,7 @@ def status_change(found: Any, collection: str, new: Any) -> list[Action]:
 
 
 def set_condition(conditions: Sequence[Condition], new: Condition, now: float) -> list[Condition]:
-    """Replaces the condition of the same type, unless it says the same already."""
+    """Returns the conditions with `new` added, or replacing the condition of the same type if that differs."""
     old = condition(conditions, new.type)
     if old is not None and all(getattr(old, part) == getattr(new, part) for part in _COMPARED_FIELDS):
         return list(conditions)

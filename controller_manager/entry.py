@@ -14,7 +14,7 @@ ROLES = f"/apis/{RBAC}/v1/clusterroles"
 _PREFIX = "system:controller:"
 #: Account in kube-system -> (verb, group, resources).
 EXTRA_PERMISSIONS: dict[str, tuple[tuple[str, str, str], ...]] = {
-    # These three read objects from the store before they write.
+    # These three read live objects from the apiserver before they write.
     "certificate-controller": (("get", "", "nodes"),),
     "node-controller": (("get", "coordination.k8s.io", "leases"),),
     "resourcequota-controller": (("get", "", "resourcequotas"),),
@@ -52,7 +52,7 @@ EXTRA_PERMISSIONS: dict[str, tuple[tuple[str, str, str], ...]] = {
 def additions(present: Iterable[Obj], labels: dict[str, str]) -> Iterator[tuple[str, Obj]]:
     """Yields (collection path, object) for the extra ClusterRoles and ClusterRoleBindings of the controllers.
 
-    `present` are the apiserver's ClusterRoles.
+    `cluster_roles` are the existing ClusterRoles.
     """
     rules = {name: list(_patches(one)) for one in present if (name := one["metadata"]["name"]).startswith(_PREFIX)}
     for account in sorted({name.removeprefix(_PREFIX) for name in rules} | EXTRA_PERMISSIONS.keys()):
@@ -71,7 +71,7 @@ def additions(present: Iterable[Obj], labels: dict[str, str]) -> Iterator[tuple[
 
 def _patches(present: Obj) -> Iterator[Obj]:
     for one in present["rules"]:
-        # Nobody writes `pods/finalizers` itself: the right to update it allows references that block a deletion.
+        # `pods/finalizers` is never written: the permission to update it only allows setting blockOwnerDeletion.
         names = [name for name in one.get("resources", ()) if not name.endswith("/finalizers")]
         if names and "update" in one["verbs"] and not {"patch", "*"} & set(one["verbs"]):
             yield {**one, "resources": names, "verbs": ["patch"]}

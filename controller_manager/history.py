@@ -37,7 +37,7 @@ class RevisionHistory:
     collisions: int
     actions: tuple[Action, ...]
     old: tuple[ControllerRevision, ...]
-    #: The hashes of further revisions that equal the template; `actions` delete these.
+    #: The hashes of duplicate revisions that equal the template; `actions` delete them.
     twins: frozenset[str] = frozenset()
 
 
@@ -70,7 +70,7 @@ def record(
     others = tuple(r for r in ordered if r not in same)
     newest = max((r.revision for r in others), default=0)
     if same:
-        kept, *_ = reversed(same)
+        kept = same[-1]
         actions: list[Action] = [Delete(r.metadata.path(COLLECTION), r.metadata.uid) for r in same[:-1]]
         if kept.revision <= newest:
             body = {"metadata": {"uid": kept.metadata.uid}, "revision": newest + 1}

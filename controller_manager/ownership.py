@@ -52,7 +52,7 @@ class ControllerOwner:
         return OutcomeEvents(self.event_reference(), done, failed)
 
     def pod(self, template: dict[str, Any], **metadata: Any) -> dict[str, Any]:
-        """A pod from a template, with other `metadata` where given; the apiserver completes its name."""
+        """Builds a pod from a template; `metadata` overrides its fields. The apiserver generates the name."""
         given = template.get("metadata") or {}
         kept = {key: given[key] for key in ("labels", "annotations", "finalizers") if given.get(key)}
         own = {"generateName": f"{self.meta.name}-", "ownerReferences": [self.reference()]}
@@ -63,7 +63,7 @@ class ControllerOwner:
 def claim(
     owner: ControllerOwner, selector: LabelSelector, candidates: Iterable[T], collection: str
 ) -> tuple[list[T], list[Patch]]:
-    """The objects that the owner controls, and the patches that adopt or release others.
+    """Returns the objects that the owner controls, and the patches that adopt or release others.
 
     An owner that is being deleted adopts nothing; an object that is being deleted is not adopted. Adopted objects count
     as owned only when the watch shows it, so while there are patches, create and delete nothing else.
@@ -80,7 +80,8 @@ def claim(
         elif owner.meta.deletionTimestamp is None and (is_ours or (matches and meta.deletionTimestamp is None)):
             reference = {"$patch": "delete", "uid": owner.meta.uid} if is_ours else owner.reference()
             body = {"metadata": {"uid": meta.uid, "ownerReferences": [reference]}}
-            # What a deleted owner has left behind would be deleted if it adopted that again.
+            # Adoption requires that the owner still exists: otherwise the objects that it orphaned would be garbage
+            # collected.
             under = None if is_ours else (owner.path, owner.meta.uid)
             patches.append(Patch(meta.path(collection), body, STRATEGIC, under=under))
     return owned, patches
@@ -96,7 +97,7 @@ def enqueue_owners(
 ) -> None:
     """After each change of an owned object, enqueues its owner; for an orphan, all `owners` that may adopt it.
 
-    `new_ones`: also when an object appears that has its owner already.
+    With `on_create`, also enqueues the owner when an object is created with that owner.
     """
 
     def on_change(old: Owned | None, new: Owned | None) -> None:

@@ -1,12 +1,14 @@
-"""Recalculates the usage of ResourceQuotas: admission only adds usage, and this controller corrects and releases it
-(upstream's pkg/controller/resourcequota).
+"""Recalculates the usage of ResourceQuotas: admission only adds usage, and this controller corrects and releases it.
 
-- A count follows at once when an object of a limited kind is deleted; when a pod ends, is resized or leaves a scope;
-  when a Service's type changes, or a claim's size or class; and when the limits in a quota's status are not those that
-  it wants. New objects cause no count: admission has charged them.
-- A count that a charge has overtaken is written with caution: it takes off only what counted objects have freed since.
-  So is a second count after new limits, for what was let in during the first. Neither undoes a charge.
-- All are counted again at intervals.
+- Usage is recalculated at once when an object of a limited kind is deleted; when a pod terminates, is resized or leaves
+  a scope; when a Service's type or a PVC's size or class changes; and when status.hard differs from spec.hard. New
+  objects trigger nothing, since admission has charged them.
+- If admission charges the quota during a recalculation, the write is conservative: it only subtracts what counted
+  objects have freed since. So is the second pass after new limits, which covers objects admitted during the first.
+  Neither undoes a charge.
+- All quotas are also resynced periodically.
+
+Upstream: pkg/controller/resourcequota.
 """
 
 import asyncio
@@ -33,9 +35,9 @@ from kubeclient.runner import ImperativeController
 
 RECOUNT_SECONDS = 30.0
 RECOUNT_PODS_SECONDS = 300.0
-#: After a count of at least so many objects, a quota rests for so long for each: deletions then share a count.
+#: After counting at least this many objects, a quota's next sync is delayed per object, which batches deletions.
 MANY, REST_SECONDS = 500, 0.0002
-#: So often a cautious write is tried before all is counted again.
+#: Attempts at a conservative write before everything is recalculated.
 ATTEMPTS = 10
 #: The uid and usage of objects by the hash of their JSON.
 Usages = dict[int, tuple[str, ResourceList]]
@@ -63,7 +65,7 @@ class ResourceQuotaController(ImperativeController):
         self._informers = informers
         #: The informers whose delete events trigger a recalculation. Each disappears with its kind.
         self._followed = WeakSet[Informer[Any]]()
-        #: The uids of pods whose containers have changed. Each later change may tell that they use less now.
+        #: The UIDs of pods whose containers have changed. Any later update may lower their usage.
         self._changed: set[str] = set()
         self._counted: dict[str, _Count] = {}
         self._enqueue: Callable[[str], None] = lambda key: None
@@ -85,7 +87,7 @@ class ResourceQuotaController(ImperativeController):
         self._follow(self._services, lambda old, new: old.spec.type != new.spec.type)
 
     def _follow(self, informer: Informer[Any], uses_less: Callable[[Any, Any], bool] = lambda old, new: False) -> None:
-        """Counts after a deletion, and after a change for which `uses_less` is true."""
+        """Enqueues the namespace's quotas after a deletion, and after an update for which `may_free_quota` is true."""
         if informer in self._followed:
             return
         self._followed.add(informer)
@@ -158,12 +160,15 @@ class ResourceQuotaController(ImperativeController):
             raise next(iter(list_errors.values()))
         if not is_second and amounts((stored.get("status") or {}).get("hard")) != amounts(hard):
             await self.sync(key, now, is_second=True)
-        if is_overtaken:  # only a count without a charge in between frees the room of objects that none has seen
+        if is_overtaken:  # only a pass without a concurrent charge releases objects that no pass has seen
             raise modified("resourcequotas", "", found.metadata.name)
         return RECOUNT_PODS_SECONDS if not custom and all(info.plural == "pods" for info in kinds) else RECOUNT_SECONDS
 
     async def _give_back(self, path: str, counted: Obj, used: ResourceList, freed: ResourceList) -> bool:
-        """Reads and writes without a count in between, which leaves admission little time to come first."""
+        """Subtracts `freed` in a quick read-modify-write, which rarely conflicts with admission.
+
+        Returns its success.
+        """
         for _ in range(ATTEMPTS):
             stored = await self._client.get(path)
             if stored.get("spec") == counted.get("spec") and await self._write(path, stored, used, freed):
@@ -171,7 +176,7 @@ class ResourceQuotaController(ImperativeController):
         return False
 
     async def _write(self, path: str, stored: Obj, used: ResourceList, freed: ResourceList | None) -> bool:
-        """False if the quota has changed since it was read. With `freed`, the usage falls by no more than that."""
+        """Writes the usage, and returns False on a conflict. With `freed`, usage drops by at most that."""
         hard, before = (stored.get("spec") or {}).get("hard") or {}, (stored.get("status") or {}).get("used") or {}
         least = {} if freed is None else _less(amounts(before), freed)
         reported = {name: before[name] for name in hard if name in before}  # stays if its kind could not be listed
@@ -186,7 +191,7 @@ class ResourceQuotaController(ImperativeController):
     async def _count_devices(
         self, stored: Obj, info: ResourceInfo, claims: list[Obj], used: ResourceList, now: float
     ) -> None:
-        """The usage of these claims also depends on other objects, so it is not remembered."""
+        """Adds the usage of ResourceClaims to `used`. It depends on other objects too, so it is not cached."""
         path = f"/api/v1/namespaces/{stored['metadata']['namespace']}/pods"
         pods = map(msgspec.json.decode, await self._items(path) if any(map(quota.owner_pod, claims)) else ())
         classes = [*map(msgspec.json.decode, await self._items(DEVICE_CLASSES))]
@@ -197,14 +202,14 @@ class ResourceQuotaController(ImperativeController):
             add(used, usage_of(stored, info, claim, now, around))
 
     async def _items(self, path: str) -> Sequence[msgspec.Raw]:
-        """None if the apiserver does not serve the kind: --runtime-config may switch it off."""
+        """Lists undecoded objects. The result is empty if the kind is not served, as with --runtime-config."""
         with tolerate(404):
             return msgspec.json.decode(await self._client.get_bytes(path), type=ObjectList[msgspec.Raw]).items or ()
         return ()
 
 
 def _freed(last: _Count, usages: Usages, names: Iterable[str]) -> ResourceList:
-    """What was still to be given back, and what the objects of the last count have stopped using."""
+    """Returns the usage still to be released, plus what the objects of the last snapshot no longer use."""
     freed, present = dict(last.freed), dict(usages.values())
     for mark in last.usages.keys() - usages.keys():
         uid, usage = last.usages[mark]

@@ -1,7 +1,7 @@
 """Keeps a deleted ServiceCIDR while Services have addresses that no other ServiceCIDR contains (KEP-1880, upstream's
 pkg/controller/servicecidrs).
 
-The apiserver stops allocating from a range when its deletion begins. The IPAddresses are followed only while a
+The apiserver stops allocating from a range when its deletion begins. The IPAddresses are watched only while a
 ServiceCIDR is being deleted, since a cluster may have very many.
 """
 
@@ -75,7 +75,7 @@ class ServiceCidrController(Controller):
             return
         if self._addresses is None:
             addresses = Informer(self._client, ADDRESSES, AnyObject, self._clock, _OF_SERVICES, metadata_only=True)
-            self.running = {ADDRESSES: spawn(addresses.run(), "follow the addresses of Services")}
+            self.running = {ADDRESSES: spawn(addresses.run(), "watch Service IPAddresses")}
             addresses.add_handler(lambda old, new: self._look_at_leaving() if new is None else None)
             self._addresses = addresses
         await self._addresses.synced.wait()

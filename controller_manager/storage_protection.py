@@ -41,7 +41,7 @@ class ClaimProtectionController(Controller):
         self._pods.add_index("claim", claims_of)
         #: Claims that are used by a pod which the watch has not shown yet.
         self._used: set[str] = set()
-        #: Deleted claims that the list for another one has served, as they were then.
+        #: Terminating PVCs that were covered by the live pod list for another PVC, as they were at that time.
         self._served: dict[str, PersistentVolumeClaim] = {}
         self._claims.add_index("leaving", lambda one: [one.metadata.namespace] if _is_leaving(one) else [])
 
@@ -83,9 +83,12 @@ class ClaimProtectionController(Controller):
         known = any((one.type, one.status) == ("Unused", status) for one in claim.status.conditions)
         if known or meta.deletionTimestamp is not None or claim.status.phase != "Bound":
             return Plan([guard])
-        reason, who = ("NoPodsUsingPVC", "No pods are") if status == "True" else ("PodUsingPVC", "A pod is")
+        if status == "True":
+            reason, message = "NoPodsUsingPVC", "No pods are currently referencing this PVC"
+        else:
+            reason, message = "PodUsingPVC", "A pod is currently referencing this PVC"
         condition = {"type": "Unused", "status": status, "lastTransitionTime": timestamps.format(now)}
-        condition |= {"reason": reason, "message": f"{who} currently referencing this PVC"}
+        condition |= {"reason": reason, "message": message}
         body = {"metadata": {"uid": meta.uid}, "status": {"conditions": [condition]}}
         return Plan([guard, [Patch(f"{claim.path}/status", body)]])
 
@@ -154,11 +157,14 @@ def _stage(pod: Pod) -> tuple[object, ...]:
 
 
 def _holds(pod: Pod, claim: PersistentVolumeClaim) -> bool:
-    """The grace period of a pod is 0 when its kubelet has cleaned up, or when it was deleted by force."""
+    """Returns whether a pod blocks the deletion of a PVC.
+
+    A pod's grace period is 0 once its kubelet has cleaned up, or after a force deletion.
+    """
     is_left, owner = pod.metadata.deletionGracePeriodSeconds == 0, claim.metadata.controller
     if claim.metadata.name in (v.persistentVolumeClaim.claimName for v in pod.spec.volumes if v.persistentVolumeClaim):
         return bool(pod.spec.nodeName) and not (is_left and pod.is_terminal)
-    # The pod may wait for the end of an ephemeral claim: of its own, or of that of an earlier pod of its name.
+    # The pod may be waiting for the deletion of an ephemeral PVC: its own, or that of an earlier pod of the same name.
     return bool(pod.spec.nodeName) and not is_left and owner is not None and owner.uid == pod.metadata.uid
 
 

@@ -110,7 +110,7 @@ class StorageVersionMigrator(ImperativeController):
         return None
 
     async def _rewrite(self, one: Migration, resource: discovery.Resource) -> None:
-        """Objects that were written after the migration began have the present form already."""
+        """Rewrites all objects, except those written since the migration began, which are already up to date."""
         done, page = 0, {"limit": str(PAGE)}
         while True:
             response = await self._page(resource, page)
@@ -145,7 +145,7 @@ class StorageVersionMigrator(ImperativeController):
         await self._write(one, Condition("Failed", "True", "StorageVersionMigrationFailed", message))
 
     async def _write(self, one: Migration, new: Condition | None = None, revision: str = "") -> Migration:
-        """Refused if the migration has changed since."""
+        """Patches the migration's status. Fails with a conflict if it has changed."""
         status: Obj = {"resourceVersion": revision} if revision else {}
         if new is not None:
             status["conditions"] = to_json(set_condition(one.status.conditions, new, self._clock.now()))
@@ -153,7 +153,7 @@ class StorageVersionMigrator(ImperativeController):
         return convert(await self._client.patch(f"{MIGRATIONS}/{one.metadata.name}/status", body, MERGE), Migration)
 
     async def _update_crd_status(self, one: Migration) -> None:
-        """Says in a custom resource's definition that its objects are migrated, or are now all stored in one version.
+        """Sets a CRD's StorageMigrating condition, and its storedVersions after a successful migration.
 
         Unlike upstream, a failed migration leaves the stored versions: removing one of them would lose objects.
         """

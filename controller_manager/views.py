@@ -152,7 +152,7 @@ class Pod(Struct, frozen=True, gc=False):
     status: PodStatus = PodStatus()
 
     def __post_init__(self) -> None:
-        if self.status.startTime:  # earlier states do not last
+        if self.status.startTime:  # earlier states are too short-lived to be worth interning
             views.share(self.metadata, "labels", "annotations", "ownerReferences")
             views.share(self.spec, "containers", "tolerations", "nodeSelector")
             views.share(self.status, "conditions", "containerStatuses")
@@ -257,7 +257,7 @@ def decoded(raw: msgspec.Raw) -> dict[str, Any]:
     return msgspec.json.decode(raw)
 
 
-# -- Services and what stands behind them
+# -- Services and endpoints
 
 
 class ServicePort(views.ServicePort, frozen=True):

@@ -25,27 +25,27 @@ logger = logging.getLogger("cri_shim")
 
 def parse_flags(arguments: list[str] | None = None) -> Values:
     flags = FlagSet(PROGRAM, "serves the Container Runtime Interface (CRI v1) over containerd or Docker")
-    flags.string("listen", "unix:///run/skiff/cri.sock", "unix socket on which kubelets are served")
+    flags.string("listen", "unix:///run/skiff/cri.sock", "unix socket on which to serve CRI")
     flags.string("containerd", "unix:///run/skiff/containerd.sock", "containerd's gRPC socket")
     flags.string("docker", "", "socket of a Docker Engine to use instead, as unix:///run/docker.sock")
-    flags.string("containerd-namespace", NAMESPACE, "containerd namespace in which everything of ours lives")
+    flags.string("containerd-namespace", NAMESPACE, "containerd namespace for all images and containers")
     flags.string("snapshotter", "overlayfs", "containerd snapshotter for images and containers")
-    flags.string("root", "/var/lib/skiff/cri-shim", "folder for files that outlive a reboot")
-    flags.string("state", "/run/skiff/cri-shim", "folder for sockets, FIFOs and network namespaces")
-    flags.string("cni-conf-dir", "/etc/cni/net.d", "folder of which the first CNI network list is used")
-    flags.strings("cni-bin-dir", ["/opt/cni/bin", "/usr/lib/cni"], "folders with CNI plugins")
+    flags.string("root", "/var/lib/skiff/cri-shim", "directory for state that persists across reboots")
+    flags.string("state", "/run/skiff/cri-shim", "directory for sockets, FIFOs and network namespaces")
+    flags.string("cni-conf-dir", "/etc/cni/net.d", "CNI configuration directory; the first file is used")
+    flags.strings("cni-bin-dir", ["/opt/cni/bin", "/usr/lib/cni"], "directories with CNI plugins")
     flags.string("pod-infra-container-image", DEFAULT_PAUSE_IMAGE, "pause image; the default is built in")
-    flags.boolean("systemd-cgroup", False, "let systemd make the cgroups; kubelets then need cgroupDriver systemd")
+    flags.boolean("systemd-cgroup", False, "use the systemd cgroup driver; the kubelet needs cgroupDriver systemd")
     flags.string("streaming-address", "127.0.0.1", "address of the server for exec, attach and port-forward")
-    flags.port("streaming-port", 0, "port of that server; 0 takes a free one")
-    flags.strings("insecure-registries", [], "registries spoken to over plain http (loopback always is)")
-    flags.mapping("registry-mirrors", {}, "base URLs to ask instead of a registry, as docker.io=https://mirror.local")
-    flags.string("kubeconfig", "", "identity with which other nodes are asked for images that no registry has")
-    flags.string("kubelet-certificate-authority", "", "file with the authority of their kubelets")
-    flags.string("hostname-override", "", "name of this node, which is not asked")
-    help = "programs like runc for the handlers of RuntimeClasses, as crun=/usr/bin/crun"
+    flags.port("streaming-port", 0, "port of the streaming server; 0 picks a free port")
+    flags.strings("insecure-registries", [], "registries accessed over plain HTTP (loopback always is)")
+    flags.mapping("registry-mirrors", {}, "mirror URLs by registry, e.g. docker.io=https://mirror.local")
+    flags.string("kubeconfig", "", "kubeconfig for pulling locally loaded images from other nodes")
+    flags.string("kubelet-certificate-authority", "", "CA bundle for verifying the kubelets of other nodes")
+    flags.string("hostname-override", "", "name of this node, which is skipped when pulling from other nodes")
+    help = "OCI runtime binaries by RuntimeClass handler, e.g. crun=/usr/bin/crun"
     flags.add(Flag("runtime-handlers", {}, help, "key=value,…", parse_runtime_handlers, repeated=True))
-    flags.integer("v", 0, "log verbosity, from 4 on debug", minimum=0)
+    flags.integer("v", 0, "log verbosity; 4 or higher enables debug logs", minimum=0)
     flags.choice("logging-format", "text", ("text", "json"), "format of log lines")
     return flags.parse(arguments)
 
@@ -54,7 +54,7 @@ def parse_runtime_handlers(text: str) -> dict[str, str]:
     found = parse_mapping(text)
     for name, program in found.items():
         if not (os.path.isabs(program) and os.access(program, os.X_OK)):
-            raise ValueError(f"there is no program {program!r} for {name}; install it, or give its full path")
+            raise ValueError(f"executable {program!r} for {name} not found; install it, or give its full path")
     return found
 
 
@@ -78,13 +78,13 @@ async def serve(values: Values, stop: asyncio.Event) -> None:
             opened = await open_containerd(settings, values)
     except RpcError as error:
         name, where = ("Docker", values["docker"]) if values["docker"] else ("containerd", values["containerd"])
-        fail(PROGRAM, f"{name} at {where} does not answer: {error.message}")
+        fail(PROGRAM, f"{name} at {where} is not responding: {error.message}")
     core, store = opened.core, opened.core.store
     await asyncio.to_thread(remove_leftovers, core.settings, store.sandboxes.keys(), store.containers.keys())
-    # An error there ends the shim, which is then started again: otherwise no container would seem to end any more.
+    # An error in the event loop exits the shim, which is then restarted. Otherwise container exits would go unnoticed.
     async with side_tasks() as start:
         start(opened.events.follow())
-        # Running containers are taken over before the first call is served, so that no response is incomplete.
+        # Adopt running containers before serving the first call, so that no response is incomplete.
         await opened.events.connected.wait()
         start(tasks.restart_on_failure(lambda: host_ports.maintain(core), "host ports", core.clock))
         runtime, services = RuntimeService(opened), cri.DESCRIPTOR.services_by_name
@@ -115,20 +115,20 @@ def main() -> int:
     if values["docker"] and values["runtime-handlers"]:
         fail(PROGRAM, "--runtime-handlers: pods on Docker always run with Docker's own runtime")
     if os.geteuid() != 0:
-        fail(PROGRAM, "must run as root: it makes network namespaces and mounts")
-    # This directory will contain the images' volumes; users of the host must not be able to run programs from them.
+        fail(PROGRAM, "must run as root: it creates network namespaces and mounts")
+    # This directory will hold image-defined volumes; host users must not be able to execute binaries from them.
     volumes = os.path.join(values["root"], "containers")
     for directory, mode in ((values["root"], 0o711), (values["state"], 0o711), (volumes, 0o700)):
         try:
             os.makedirs(directory, mode=mode, exist_ok=True)
         except OSError as error:
-            fail(PROGRAM, f"folder {directory} cannot be made: {error.strerror}")
+            fail(PROGRAM, f"cannot create directory {directory}: {error.strerror}")
     path = urlsplit(values["listen"]).path
     os.makedirs(os.path.dirname(path), exist_ok=True)
-    if os.path.exists(path):  # an earlier process has left it, or one still serves it
+    if os.path.exists(path):  # stale, or still in use by another process
         with socket.socket(socket.AF_UNIX) as probe:
             if probe.connect_ex(path) == 0:
-                fail(PROGRAM, f"--listen: another process serves {path} already; end it or choose another path")
+                fail(PROGRAM, f"--listen: another process serves {path} already; stop it or choose another path")
         os.unlink(path)
     return tasks.run_service(lambda stop: serve(values, stop))
 

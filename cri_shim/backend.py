@@ -35,7 +35,7 @@ class Output(Protocol):
 
 
 class SandboxBackend(Protocol):
-    """A sandbox's namespaces, and the pause container that keeps them. On containerd, most pods do without it."""
+    """Manages a sandbox's namespaces and its pause container. On containerd, most pods need no pause container."""
 
     async def create(self, record: SandboxRecord, config: cri.PodSandboxConfig) -> None:
         """Creates a sandbox, and sets the record's ID and `netns`. The record is saved first, so a crash
@@ -46,7 +46,7 @@ class SandboxBackend(Protocol):
         """Starts the pause container if it does not run yet, and sets `pid`; or sets `pinned` if there is none."""
 
     async def end(self, sandbox_id: str) -> None:
-        """Kills the pause container and waits for its end; succeeds if there is none."""
+        """Kills the pause container and waits for it to exit; succeeds if there is none."""
 
     async def delete(self, sandbox_id: str) -> None: ...
 
@@ -86,20 +86,23 @@ class CommandBackend(Protocol):
         """Runs another process in the container and returns its exit code. A cancellation kills it."""
 
     async def attach(self, record: ContainerRecord, channels: CommandChannels, heard: int = -1) -> None:
-        """Connects a client to the container's first process until one of them leaves. `heard` as in `Ticket`."""
+        """Attaches a client to the container's main process until either side closes.
+
+        `log_offset` is how many bytes of the log the client has already read; -1 if unknown.
+        """
 
 
 class ImageBackend(Protocol):
     async def list(self) -> Sequence[ImageInfo]: ...
 
     async def find(self, text: str) -> ImageInfo | None:
-        """Finds an image by id, by the beginning of an id, or by any form of its name. Raises ValueError."""
+        """Finds an image by ID, ID prefix, or any form of its name. Raises ValueError."""
 
     async def pull(self, name: str, credentials: Credentials | None) -> str:
         """Pulls an image and returns its ID. Also raises ValueError or RegistryError."""
 
     async def remove(self, image: ImageInfo) -> None:
-        """Removes all names of the image. Containers that use it go on."""
+        """Removes all names of the image. Containers that use it keep running."""
 
     async def disk_usage(self) -> tuple[int, int]:
         """Returns bytes and inodes of all images and writable layers."""

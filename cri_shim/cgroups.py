@@ -28,13 +28,14 @@ class CgroupReader:
     def __init__(
         self, traits: HostTraits, mount: str = "/sys/fs/cgroup", *, scope: str = "cri-skiff", orphans: str = "/k8s.io"
     ) -> None:
-        """`scope` begins the names of systemd's units for containers. Without systemd, those of pods that have no group
-        are in `orphans`.
+        """`scope_prefix` is the prefix of containers' systemd units.
+
+        With cgroupfs, containers of pods without a cgroup parent are placed under `default_parent`.
         """
         self._traits, self._mount, self._scope, self._orphans = traits, mount, scope, orphans
 
     def path(self, parent: str, container_id: str = "") -> str:
-        """Returns the path of a pod's group, or of a container's group in it, relative to a hierarchy's root."""
+        """Returns the path of a pod's cgroup, or of a container's cgroup in it, relative to the hierarchy root."""
         if self._traits.systemd_cgroup:
             slices = expand_slice(parent.rstrip("/").rpartition("/")[2] or "system.slice")
             return f"{slices}/{self._scope}-{container_id}.scope" if container_id else slices

@@ -53,12 +53,12 @@ def parse_network_list(text: str, source: str) -> NetworkList:
         version = loaded.get("cniVersion") or "0.3.1"
         network = msgspec.convert({"plugins": [loaded], **loaded, "cniVersion": version}, NetworkList)
     except msgspec.MsgspecError as error:
-        raise CniError(f"{source} is no CNI configuration: {error}") from error
+        raise CniError(f"{source} is not a valid CNI configuration: {error}") from error
     kinds = [plugin.get("type") for plugin in network.plugins]
     if not kinds or any(not isinstance(kind, str) or "/" in kind for kind in kinds):
         raise CniError(f"{source} has no plugins, or one without a valid type")
     if network.cniVersion not in SUPPORTED_VERSIONS:
-        raise CniError(f"{source} asks for CNI version {network.cniVersion}, which is not supported")
+        raise CniError(f"{source} requires CNI version {network.cniVersion}, which is not supported")
     return network
 
 
@@ -67,7 +67,7 @@ def load_network_list(directory: str) -> NetworkList:
     try:
         names = sorted(name for name in os.listdir(directory) if name.endswith((".conflist", ".conf", ".json")))
     except OSError as error:
-        raise CniError(f"cni config folder {directory} cannot be read: {error.strerror}") from error
+        raise CniError(f"cni config directory {directory} cannot be read: {error.strerror}") from error
     if not names:
         raise CniError(f"no network config found in {directory}: cni plugin not initialized")
     path = os.path.join(directory, names[0])
@@ -184,7 +184,7 @@ class CniClient:
 
 
 def _needed(network: NetworkList, attachment: Attachment) -> list[Mapping[str, Any]]:
-    """The plugins that have something to do. Without host ports, or limits of its traffic, these only take time."""
+    """Returns the plugins to run, skipping portmap and bandwidth if the pod has no host ports or bandwidth limits."""
     needs = {"portmap": "portMappings", "bandwidth": "bandwidth"}
     idle = {kind for kind, name in needs.items() if not attachment.capabilities.get(name)}
     return [plugin for plugin in network.plugins if plugin["type"] not in idle]

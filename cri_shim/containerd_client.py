@@ -71,7 +71,7 @@ class Containerd:
     ) -> M:
         response = await self._channel.unary(where, method, request, timeout=timeout, metadata=self._metadata(lease))
         if not isinstance(response, answer):
-            raise RpcError(Code.INTERNAL, f"{method} answered with {type(response).__name__}")
+            raise RpcError(Code.INTERNAL, f"{method} returned unexpected {type(response).__name__}")
         return response
 
     def stream(
@@ -98,7 +98,7 @@ class Containerd:
         systemd_cgroup: bool = False,
         program: str = "",
     ) -> None:
-        """Creates a container on the snapshot of the same name. `program` is an OCI runtime to use instead of runc."""
+        """Creates a container on the snapshot of the same name. `runtime_binary` replaces runc if set."""
         container = pb.Container(
             id=container_id,
             labels=dict(labels),
@@ -267,7 +267,7 @@ class Containerd:
                 await self.delete_lease(lease.id)
 
     async def events(self) -> AsyncIterator[pb.Envelope]:
-        """Yields the exit and OOM events of our namespace, and the events that `mark` publishes."""
+        """Yields the exit and OOM events of our namespace, and the events that `publish_marker` sends."""
         filters = [f'namespace=={self.namespace},topic~="^/(tasks/(exit|oom)|skiff/mark)$"']
         request = pb.Filters(filters=filters)
         async for envelope in self.stream(EVENTS, "Subscribe", request):

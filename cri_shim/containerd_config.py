@@ -1,4 +1,4 @@
-"""The configuration of a containerd of our own, whose root, state and socket are separate from the host's."""
+"""The configuration of skiff's private containerd, whose root, state and socket are separate from the host's."""
 
 import json
 

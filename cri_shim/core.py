@@ -69,7 +69,7 @@ class TransientState:
         self.lock = asyncio.Lock()
         self.exited = asyncio.Event()
         self.io: Output | None = None
-        #: Has got its stop signal; to some programs, a second one says to leave their work undone.
+        #: The stop signal was sent. It is not repeated: some applications treat a second one as a forced exit.
         self.is_told = False
 
 
@@ -168,10 +168,10 @@ class ShimContext:
         try:
             await self.store.save(record)
         except RpcError as error:
-            logger.warning("the end of container %s could not be saved: %s", record.id, error.message)
+            logger.warning("cannot persist the exit of container %s: %s", record.id, error.message)
 
     async def container_lost(self, record: ContainerRecord) -> None:
-        """Records the end of a container whose process the runtime no longer knows."""
+        """Records the exit of a container whose process the runtime no longer knows."""
         async with self.store.running(record.id).lock:
             if not record.finished_at and record.id in self.store.containers:
                 code, reason = (record.exit_code, "") if record.exited_at else (UNKNOWN_EXIT, "Unknown")
@@ -179,7 +179,7 @@ class ShimContext:
 
     def sandbox_ended(self, sandbox_id: str) -> None:
         if sandbox_id in self.store.live_sandboxes:
-            logger.warning("sandbox %s ended by itself", sandbox_id)
+            logger.warning("sandbox %s exited unexpectedly", sandbox_id)
             self.store.live_sandboxes.discard(sandbox_id)
         self.announce(sandbox_id, sandbox_id, cri.CONTAINER_STOPPED_EVENT)
 

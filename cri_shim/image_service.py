@@ -17,7 +17,7 @@ OFFICIAL = "docker.io/library/"
 
 
 def image_message(info: ImageInfo) -> cri.Image:
-    """Describes an image, however malformed: the kubelet's garbage collector only removes those that it is shown."""
+    """Converts an image to CRI, even a malformed one: the kubelet only garbage-collects listed images."""
     size = min(max(info.size, 0), MAX_BLOB_BYTES)
     image = cri.Image(
         id=info.id, repo_tags=sorted(info.tags), repo_digests=sorted(info.digests), size=size, pinned=info.pinned
@@ -33,7 +33,7 @@ def image_message(info: ImageInfo) -> cri.Image:
 class ImageService:
     def __init__(self, opened: RuntimeBackend) -> None:
         self._opened, self._kept = opened, opened.images
-        #: Until when registries count as unreachable, by domain, as `Core.now_ns`.
+        #: Until when each registry domain counts as unreachable, in epoch nanoseconds.
         self._unreachable: dict[str, int] = {}
 
     async def list_images(self, request: cri.ListImagesRequest, _: CallContext) -> cri.ListImagesResponse:
@@ -69,17 +69,17 @@ class ImageService:
                 return cri.PullImageResponse(image_ref=found.id)
             given = auth.username, auth.password, auth.auth, auth.identity_token, auth.registry_token
             credentials = Credentials.decode(*given) if request.HasField("auth") else None
-            # To find no address takes seconds, which each container of a pod would wait for.
+            # A failing lookup takes seconds, and each container of a pod would wait for it.
             if self._opened.core.now_ns() < self._unreachable.get(domain, 0) and (loaded := await self._loaded(name)):
                 return cri.PullImageResponse(image_ref=loaded.id)
             return cri.PullImageResponse(image_ref=await self._kept.pull(name, credentials))
         except ValueError as error:
             raise RpcError(Code.INVALID_ARGUMENT, f'failed to pull image "{name}": {error}') from error
         except RegistryError as error:
-            # Official images are public: where docker.io denies one, there is none.
+            # Official images are public, so a denial from docker.io means that the image does not exist.
             is_free = not error.denied or parse_reference(name).name.startswith(OFFICIAL)
             if is_free and (loaded := await self._loaded(name)):
-                logger.info("image %s is the one that was loaded here: %s", name, error)
+                logger.info("using locally loaded image %s, as the pull failed: %s", name, error)
                 if not error.not_found and not error.denied:
                     self._unreachable[domain] = self._opened.core.now_ns() + 60 * 10**9
                 return cri.PullImageResponse(image_ref=loaded.id)
@@ -87,7 +87,7 @@ class ImageService:
             raise RpcError(code, f'failed to pull and unpack image "{name}": {error}') from error
 
     async def _loaded(self, name: str) -> ImageInfo | None:
-        """The newest image that was built or loaded under this name, here or on a node that shares its images."""
+        """Returns the newest image built or loaded under this name, here or on a node that shares its images."""
         found, wanted = await self._kept.find(name), parse_reference(name)
         if found is not None and not found.is_loaded_as(wanted):
             return None
@@ -97,7 +97,7 @@ class ImageService:
         return await self._kept.find(name) if await self._opened.shared.copy_newer(wanted, since) else found
 
     async def remove_image(self, request: cri.ImageRequest, _: CallContext) -> cri.Empty:
-        """Removes all names of the image; containers that use it go on."""
+        """Removes all names of the image; containers that use it keep running."""
         found = await self._find(request.image.image)
         if found is not None:
             await self._kept.remove(found)

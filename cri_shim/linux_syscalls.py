@@ -41,11 +41,11 @@ async def in_fresh_thread(work: Callable[[], T]) -> T:
 async def create_namespaces(
     paths: Mapping[str, str], hostname: str = "", settings: Mapping[str, str] | None = None, users: str = ""
 ) -> None:
-    """Creates namespaces and pins each at its path; `paths` has them by their names in NAMESPACES. With "user" among
-    them, that one owns the others; `users` are then its lines for /proc/PID/uid_map.
+    """Creates namespaces and pins each at its path in `paths`, which is keyed by the names in NAMESPACES.
 
-    The loopback interface of a new network is up. `settings` are values of files below /proc/sys, which must belong to
-    the new namespaces: others would change the host. If something fails, nothing is left.
+    A "user" namespace owns the others; `id_map` then holds the lines for /proc/PID/uid_map. The loopback interface of a
+    new network namespace is brought up. `sysctls` maps files below /proc/sys to values; they must belong to the new
+    namespaces, or they would change the host. Everything is cleaned up on failure.
     """
     for path in paths.values():
         os.makedirs(os.path.dirname(path), exist_ok=True)
@@ -54,7 +54,7 @@ async def create_namespaces(
     def work() -> None:
         what, kinds = f"create namespaces ({', '.join(paths)})", sum(NAMESPACES[kind] for kind in paths)
         if users:
-            # A process with threads cannot get a user namespace; cat responds when it has one.
+            # A multithreaded process cannot unshare a user namespace, so a helper does; its echo signals readiness.
             program = ["unshare", *(f"--{kind}" for kind in paths), "cat"]
             with subprocess.Popen(program, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0) as other:
                 assert other.stdin is not None

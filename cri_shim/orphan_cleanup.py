@@ -37,5 +37,5 @@ def remove_leftovers(settings: ShimSettings, sandboxes: Collection[str], contain
                 remove(os.path.join(directory, name))
                 removed.append(os.path.join(directory, name))
     if removed:
-        logger.info("removed %d folders of pods and processes that are no more", len(removed))
+        logger.info("removed %d orphaned sandbox and container directories", len(removed))
     return removed

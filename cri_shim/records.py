@@ -23,7 +23,7 @@ class SandboxRecord(msgspec.Struct, kw_only=True):
     network_list: str = ""
     cni_result: str = ""
     stopped: bool = False
-    #: The pause container's; 0 if the pod has none, or while it is not complete.
+    #: The PID of the pause container; 0 if there is none, or until the sandbox is complete.
     pid: int = 0
     #: Without a pause container: where the pod's namespaces are pinned, by their names in /proc/PID/ns.
     pinned: dict[str, str] = {}
@@ -53,7 +53,7 @@ class ContainerRecord(msgspec.Struct, kw_only=True):
     groups: list[int] = []
     created_at: int = 0
     started_at: int = 0
-    #: When its process has ended. It counts as finished once its output is read and its task is deleted.
+    #: When its process exited. It counts as finished once its output is drained and its task is deleted.
     exited_at: int = 0
     finished_at: int = 0
     exit_code: int = 0
@@ -67,7 +67,7 @@ class ContainerRecord(msgspec.Struct, kw_only=True):
 
     @property
     def log_own(self) -> int:
-        """How many parts of the log's path the kubelet has created: the pod's directory and what is in it."""
+        """The number of trailing log path components that the kubelet created, from the pod's log directory down."""
         return self.container_config().log_path.strip("/").count("/") + 2
 
     @property
@@ -84,11 +84,11 @@ logger = logging.getLogger(__name__)
 
 
 class RecordFiles:
-    """One file for each sandbox and container. `root`: the shim's directory for files that outlive a reboot.
+    """Stores one file per sandbox and container under `root`, the shim's persistent directory.
 
-    A file costs a fraction of a change in containerd's metadata, for which containerd waits for the disk twice, one
-    change after the other. Files are not forced onto the disk: if the host loses its power, its containers have ended
-    anyway, and those whose records are lost are removed at the next start.
+    A file costs a fraction of a change in containerd's metadata, which is serialized and syncs twice. Files are not
+    fsynced: after a power failure the containers are dead anyway, and those whose records are lost are removed at the
+    next start.
     """
 
     def __init__(self, root: str) -> None:
@@ -137,6 +137,6 @@ def _replace(path: Path, data: bytes) -> None:
     try:
         part.write_bytes(data)
         part.replace(path)
-    except OSError:  # on a full disk, what was written stays
+    except OSError:  # do not leave a partial file on a full disk
         part.unlink(missing_ok=True)
         raise

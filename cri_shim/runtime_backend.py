@@ -22,7 +22,7 @@ class Events(Protocol):
     connected: asyncio.Event
 
     async def follow(self) -> None:
-        """Takes over running containers, then follows the backend's events until cancelled."""
+        """Adopts running containers, then handles the backend's events until cancelled."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,12 +44,12 @@ class RuntimeBackend:
     image_root: str
     cgroups: CgroupReader
     events: Events
-    #: Docker's images stay on their node.
+    #: None with Docker, whose images are not shared between nodes.
     shared: SharedImages | None = None
 
 
 async def retry_while_unavailable(ask: Callable[[], Awaitable[T]], clock: Clock, seconds: float) -> T:
-    """Retries a runtime call on UNAVAILABLE or DEADLINE_EXCEEDED; raises the last error after `seconds`."""
+    """Retries a runtime call on UNAVAILABLE or DEADLINE_EXCEEDED; raises the last error after `timeout` seconds."""
     deadline = clock.monotonic() + seconds
     while True:
         try:

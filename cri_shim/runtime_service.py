@@ -109,7 +109,7 @@ class RuntimeService:
     async def start_container(self, request: cri.ContainerId, _: CallContext) -> cri.Empty:
         await self._containers.start(request.container_id)
         self._announce(request.container_id, cri.CONTAINER_STARTED_EVENT)
-        # The event goes first: a kubelet that gets it after the response looks at the pod twice.
+        # Let the event go out first: a kubelet that gets it after the response syncs the pod twice.
         await asyncio.sleep(0)
         return cri.Empty()
 
@@ -205,7 +205,7 @@ class RuntimeService:
         return cri.RuntimeConfigResponse(linux=cri.LinuxRuntimeConfiguration(cgroup_driver=driver))
 
     async def status(self, request: cri.StatusRequest, _: CallContext) -> cri.StatusResponse:
-        # While it restarts, this call fails as well, so that kubelets give it 30 s before they call the node not ready.
+        # Fail while the backend restarts, so that the kubelet allows it 30 s before reporting the node as NotReady.
         await self._opened.version()
         core, response = self._core, cri.StatusResponse()
         response.status.conditions.add(type="RuntimeReady", status=True)

@@ -24,7 +24,7 @@ CAP_SYS_RESOURCE = 24
 CGROUPS = "/sys/fs/cgroup"
 #: The first kernel whose overlays have the option (Documentation/filesystems/overlayfs.rst, "Volatile mount").
 VOLATILE_SINCE = (5, 10)
-#: The first kernel that shows the files of a Secret or ConfigMap to the users of a pod with a range of its own.
+#: The first kernel with idmapped tmpfs mounts, which Secret and ConfigMap volumes of user-namespaced pods need.
 IDMAPPED_TMPFS_SINCE = (6, 3)
 
 
@@ -35,7 +35,7 @@ class ShimSettings:
     cni_bin_dirs: tuple[str, ...] = ("/opt/cni/bin", "/usr/lib/cni")
     cni_conf_dir: str = "/etc/cni/net.d"
     pause_image: str = DEFAULT_PAUSE_IMAGE
-    #: Programs that run containers instead of runc, by the handlers that RuntimeClasses name.
+    #: OCI runtime binaries to use instead of runc, by RuntimeClass handler.
     runtimes: Mapping[str, str] = field(default_factory=dict)
 
     def sandbox_root(self, sandbox_id: str) -> str:

@@ -84,7 +84,7 @@ class Stats:
         return stats
 
     def _fill_cpu(self, cpu: cri.CpuUsage, identity: str, usage: CgroupUsage, now: int) -> None:
-        """The rate since the last sample, over at least a second."""
+        """Fills in CPU usage. The rate is averaged since the last sample, over at least a second."""
         cpu.timestamp = now
         cpu.usage_core_nano_seconds.value = usage.cpu_ns
         then, spent, rate = self._last_cpu.get(identity, (0, 0, 0))
@@ -131,13 +131,13 @@ class Stats:
         ]
 
     async def _network(self, record: SandboxRecord) -> str:
-        """Reads /proc of any process in the pod's network, which is faster than entering the network."""
+        """Reads /proc/PID/net/dev of any process in the pod, which is faster than entering its network namespace."""
         members = self._core.store.containers_of(record.id)
         pid = record.pid or next((each.pid for each in members if each.state == cri.CONTAINER_RUNNING), 0)
         read = partial(Path(f"/proc/{pid or 'thread-self'}/net/dev").read_text, "ascii", "replace")
         try:
             return await (asyncio.to_thread(read) if pid else linux_syscalls.in_netns(record.netns, read))
-        except OSError:  # the pod is ending
+        except OSError:  # the pod is terminating
             return ""
 
 

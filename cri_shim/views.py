@@ -80,7 +80,7 @@ def container_status(record: ContainerRecord) -> cri.ContainerStatus:
 
 
 def signal_number(text: str) -> int:
-    """`SIGTERM`, `TERM`, `15`, `SIGRTMIN+3` as a number; raises ValueError."""
+    """Parses a signal such as `SIGTERM`, `TERM`, `15` or `SIGRTMIN+3` to its number. Raises ValueError."""
     text = text.strip().upper()
     if text.isdigit():
         return int(text)

@@ -84,7 +84,7 @@ async def run(settings: StoreSettings, stop: asyncio.Event) -> int:
             group.create_task(assembly.node.run(), name="node")
             group.create_task(assembly.watch_thread(), name="the peers' thread")
             group.create_task(_announce(assembly, corruption), name="announce")
-            group.create_task(corruption.run(), name="comparing members")
+            group.create_task(corruption.run(), name="corruption check")
             group.create_task(run_auto_compaction(assembly.node, machine, clock, schedule), name="compaction")
             group.create_task(_until_stopped(assembly, stop), name="stop")
     except* (StartError, StoppedError) as problems:
@@ -125,7 +125,7 @@ async def _announce(assembly: EtcdServer, corruption: CorruptionChecker) -> None
         names = ", ".join(f"{member.id:x} ({member.name})" for member in others)
         raise StoppedError(
             f"this member's data differ from those of {names} at the same revision; if most members agree with them, "
-            "remove this one with `etcdctl member remove` and add it anew with an empty --data-dir"
+            "remove this one with `etcdctl member remove` and add it again with an empty --data-dir"
         )
     log.info("compiled modules: %s", COMPILED)
     urls = ",".join(map(str, settings.listen_client))

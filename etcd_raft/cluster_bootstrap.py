@@ -28,9 +28,9 @@ from skiff_pb.raft import peer_pb2
 log = logging.getLogger(__name__)
 
 PEER_TIMEOUT_SECONDS = 2.0
-#: More than any store writes over a longer time.
+#: An upper bound on any datastore's sustained write rate.
 REVISIONS_IN_A_SECOND = 10_000
-#: For a host whose clock is behind, or was ahead: more than a member misses.
+#: The minimum revision bump, in case the clock is behind or was ahead. It exceeds what a member can have missed.
 REVISIONS_AHEAD = 1_000_000_000
 
 
@@ -74,7 +74,7 @@ async def bootstrap_member(settings: StoreSettings, storage: Storage) -> Bootstr
     if await asyncio.to_thread(storage.watermark.read):
         raise BootstrapError(f"the write-ahead log of {settings.data_dir} is missing; mount its disk, or {RECOVERY}")
     if settings.values["force-new-cluster"]:
-        raise BootstrapError(f"--force-new-cluster goes on from what a lost cluster left; {settings.data_dir} is empty")
+        raise BootstrapError(f"--force-new-cluster needs an existing member's data; {settings.data_dir} is empty")
     others = [url for m in members if m.name != settings.name for url in m.peer_urls]
     own = next(member for member in members if member.name == settings.name)
     responses = await asyncio.gather(*(fetch_members(url, settings.peer_client_tls) for url in others))
@@ -82,8 +82,8 @@ async def bootstrap_member(settings: StoreSettings, storage: Storage) -> Bootstr
     if settings.is_new_cluster:
         if any(m.id == own.id and m.client_urls for response in known for m in response.members):
             raise BootstrapError(
-                f"member {own.id:x} ({own.name}) belongs to a running cluster already but its data folder "
-                f"{settings.data_dir} is empty; remove it there with `etcdctl member remove`, add it anew and start it "
+                f"member {own.id:x} ({own.name}) belongs to a running cluster already but its data directory "
+                f"{settings.data_dir} is empty; remove it with `etcdctl member remove`, add it again and start it "
                 "with --initial-cluster-state=existing"
             )
         identity = Identity(
@@ -92,7 +92,7 @@ async def bootstrap_member(settings: StoreSettings, storage: Storage) -> Bootstr
         for url, response in zip(others, responses, strict=True):
             if response is not None and response.cluster_id != identity.cluster_id:
                 raise BootstrapError(
-                    f"the member at {url} is of cluster {response.cluster_id:x}, but these flags found cluster "
+                    f"the member at {url} is in cluster {response.cluster_id:x}, but these flags define cluster "
                     f"{identity.cluster_id:x}; give all members the same --initial-cluster and --initial-cluster-token"
                 )
         nameless = [Member(m.id, "", m.peer_urls, ()) for m in members]
@@ -126,7 +126,7 @@ def _check_owner(settings: StoreSettings, restart: RecoveredState) -> None:
     raise BootstrapError(
         f"--data-dir {settings.data_dir} belongs to member {mine.id:x} ({mine.name or 'without a name yet'}) at "
         f"{','.join(mine.peer_urls)}, not to {settings.name} at {','.join(settings.advertise_peer_urls)}; give the "
-        "folder of this member"
+        "data directory of this member"
     )
 
 
@@ -142,11 +142,11 @@ def force_new_cluster(storage: Storage, restart: RecoveredState) -> RecoveredSta
     changes = []
     mine = known.get(own)
     if mine is None:
-        raise BootstrapError(f"member {own:x} is not part of the cluster in its data folder; it cannot go on alone")
+        raise BootstrapError(f"member {own:x} is not in the stored membership; cannot force a new cluster")
     if mine.is_learner:
         changes.append(Change(ChangeKind.ADD_VOTER, own, words))
     changes += [Change(ChangeKind.REMOVE, member.id, words) for member in known.members() if member.id != own]
-    log.warning("going on alone: %d other members are removed from the cluster", len(known.members()) - 1)
+    log.warning("forcing a new cluster: removing %d other members", len(known.members()) - 1)
     raised = requests.BumpRevision(int(SystemClock().now() * REVISIONS_IN_A_SECOND), REVISIONS_AHEAD)
     return storage.take_over(restart, changes, requests.entry(raised))
 
@@ -154,7 +154,7 @@ def force_new_cluster(storage: Storage, restart: RecoveredState) -> RecoveredSta
 async def _join(settings: StoreSettings, storage: Storage, known: Sequence[peer_pb2.MembersReply]) -> BootstrapResult:
     if not known:
         raise BootstrapError(
-            "no member of the cluster answers at the addresses in --initial-cluster; one must run to be joined"
+            "cannot join the cluster: no member in --initial-cluster is reachable"
         )
     wanted = set(settings.advertise_peer_urls)
     for response in known:
@@ -163,8 +163,8 @@ async def _join(settings: StoreSettings, storage: Storage, known: Sequence[peer_
             continue
         if mine.client_urls:
             raise BootstrapError(
-                f"a member with peer address {','.join(mine.peer_urls)} has run before but the folder "
-                f"{settings.data_dir} is empty; `etcdctl member remove {mine.id:x}`, then add it anew"
+                f"a member with peer address {','.join(mine.peer_urls)} has run before but the data directory "
+                f"{settings.data_dir} is empty; `etcdctl member remove {mine.id:x}`, then add it again"
             )
         seeds = tuple(
             Member(m.id, m.name, tuple(m.peer_urls), tuple(m.client_urls), m.is_learner)
@@ -183,5 +183,5 @@ async def fetch_members(url: str, tls: ClientTls | None) -> peer_pb2.MembersRepl
     try:
         return await call_peer(url, tls, PEER, "Members", peer_pb2.Empty(), PEER_TIMEOUT_SECONDS)
     except RpcError as problem:
-        log.debug("nobody answers at %s: %s", url, problem)
+        log.debug("cannot fetch members from %s: %s", url, problem)
         return None

@@ -52,13 +52,13 @@ def _check_tls(tls: ServerTls) -> None:
         context.load_cert_chain(tls.certificate_file, tls.key_file)
     except (ssl.SSLError, OSError) as problem:
         raise StartError(
-            f"{tls.certificate_file} and {tls.key_file} are no certificate and its key in PEM: {_reason(problem)}"
+            f"{tls.certificate_file} and {tls.key_file} are not a valid PEM key pair: {_reason(problem)}"
         ) from None
     if tls.client_ca_file is not None:
         try:
             context.load_verify_locations(tls.client_ca_file)
         except (ssl.SSLError, OSError) as problem:
-            raise StartError(f"{tls.client_ca_file} holds no certificate in PEM: {_reason(problem)}") from None
+            raise StartError(f"{tls.client_ca_file} contains no PEM certificate: {_reason(problem)}") from None
 
 
 def _bind(host: GrpcServer, addresses: Sequence[Address], tls: ServerTls | None) -> None:
@@ -157,7 +157,7 @@ class EtcdServer:
             fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             raise StartError(
-                f"another process uses --data-dir {self.settings.data_dir}; stop it first, or give another folder"
+                f"another process uses --data-dir {self.settings.data_dir}; stop it first, or use another directory"
             ) from None
 
     def _replica(self, origin: BootstrapResult) -> Replica:
@@ -201,12 +201,12 @@ class EtcdServer:
 
     def _start_thread(self, services: Sequence[RpcService]) -> None:
         if not self._peers.is_stopping:
-            self._clients.polling = None  # a loop that polls keeps the interpreter lock from the other one
+            self._clients.polling = None  # busy polling would starve the peer thread of the GIL
             self._thread.start(self._peers, services)
 
     async def watch_thread(self) -> None:
         if await self._thread.has_failed():
-            raise StoppedError("the thread for connections between members has failed; the log says why")
+            raise StoppedError("the peer transport thread failed; see the log")
 
     async def stop_serving(self) -> None:
         """Stops serving clients first, then peers. Running calls may finish, so the node must still run."""

@@ -17,7 +17,7 @@ MEMBER_NOT_FOUND: Final = "etcdserver: member not found"
 
 
 class AppliedEntry(msgspec.Struct, frozen=True, gc=False):
-    """One committed proposal, in log order. `data` is what `Node.propose` was given, byte for byte.
+    """One committed proposal, in log order. `data` is what `propose` was given, byte for byte.
 
     Proposals that waited together share an entry of the log, and so an index.
     """
@@ -59,7 +59,7 @@ class StateMachine(Protocol):
         """The state as of this call, in chunks. Each `next()` takes at most ~5 ms; `apply` is called in between."""
 
     def load(self, chunks: Iterable[bytes]) -> object:
-        """Reads the state that `snapshot` has written, for `become`. May run on another thread; changes nothing."""
+        """Reads the state that `snapshot` has written, for `install`. May run on another thread; changes nothing."""
 
     def become(self, loaded: object) -> object:
         """Replaces the state with the result of `load`. Returns the part of the old state that is slow to free."""
@@ -121,7 +121,7 @@ class ReplicatedLog(Protocol):
     def begin(self, data: bytes, waiter: Waiter, is_patient: bool = False) -> None:
         """Like `propose`, without a task: `waiter` gets the result in a later event-loop iteration. Raises EtcdError.
 
-        With `is_patient` it may be deferred by up to half a second, to share an fdatasync.
+        With `deferrable` it may be deferred by up to half a second, to share an fdatasync.
         """
 
     async def read_index(self) -> None:

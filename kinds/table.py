@@ -1,5 +1,4 @@
-"""Objects as rows of a Table (`kubectl get`), with cells of all priorities: clients leave out those that are
-too much for them.
+"""Converts objects to rows of a Table (`kubectl get`), with cells of all priorities; clients choose which to show.
 
 A line of `Kind.columns` is `name|type|format|priority|description|cell`. The description is a field of the API schema
 (`PodStatus.podIP`, looked up there), or a text of our own. A column without a cell takes the next one that `Kind.row`
@@ -33,7 +32,7 @@ if TYPE_CHECKING:
 _FIELDS = {line.split("|")[4] for lines in (DEFAULT, *(kind.columns or () for kind in KINDS)) for line in lines}
 #: what an absent value counts as, by the column's type
 _ABSENT = {"integer": 0, "boolean": False}
-#: The columns, besides the name, of a custom kind's version that defines none.
+#: The columns, besides the name, of a CRD version that defines none.
 CUSTOM: tuple[Obj, ...] = ({"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp"},)
 
 
@@ -146,5 +145,5 @@ def _custom_cell(column: Obj, obj: Obj, now: float) -> Any:
         case "date", "":
             return ages.UNKNOWN
         case "date", str():
-            return ages.human(now - timestamps.parse_or(value, now + 60))  # what is no time is as invalid as the future
+            return ages.human(now - timestamps.parse_or(value, now + 60))  # unparsable: shown as <invalid>
     return None

@@ -30,7 +30,7 @@ _KEPT_METADATA = ("uid", "creationTimestamp", "deletionTimestamp", "deletionGrac
 
 #: Features that are off by default, but not in this process: their fields are kept. Set it before the first write.
 switched_on: set[str] = set()
-#: What fills in single fields of a kind's objects: made for the first one.
+#: Declarative defaulters by kind, compiled on first use.
 _fills: dict[GroupVersionKind, field_defaults.Fill | None] = {}
 
 
@@ -123,7 +123,7 @@ def _prepare_status_update(info: ResourceInfo, obj: Obj, old: Obj, now: str) -> 
 
 @cache
 def _disabled() -> dict[str, dict[str, Any]]:
-    """The fields that each kind has in the schema, but not here: their features are off, or gone.
+    """Returns, by kind, the fields whose feature gates are disabled or removed.
 
     As a tree, since most of them lie in the same few parts of a pod; no field is listed below a listed one.
     """
@@ -187,7 +187,7 @@ def _count_generation(info: ResourceInfo, obj: Obj, old: Obj) -> None:
     """Increments the generation if a field that counts for it has changed."""
     kind, metadata, before = info.strategy, obj["metadata"], old.get("metadata") or {}
     take(metadata, before, "generation")
-    if kind.generation == EVERY_FIELD:  # the server cannot know that an empty part of a custom object means nothing
+    if kind.generation == EVERY_FIELD:  # in a custom resource, empty and absent values may differ
         fields = (obj.keys() | old.keys()) - {"metadata", "apiVersion", "kind"}
         changed = not all(content_cache.same(obj.get(field), old.get(field)) for field in fields)
     else:

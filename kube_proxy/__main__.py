@@ -40,27 +40,31 @@ PROGRAM = "kube_proxy"
 
 
 def flags() -> FlagSet:
-    found = FlagSet(PROGRAM, "leads connections to Services on to their endpoints, with nftables")
-    found.string("kubeconfig", "", "Path to the kubeconfig that says where the apiserver is and who this service is.")
-    found.string("hostname-override", "", "Name of this node; the host's name by default.")
-    which = "Range of pod addresses, or one of each IP family: traffic from outside of them is masqueraded."
+    found = FlagSet(PROGRAM, "forwards Service traffic to endpoints, with nftables")
+    found.string("kubeconfig", "", "Path to the kubeconfig with the apiserver's address and the credentials.")
+    found.string("hostname-override", "", "Name of this node; the hostname by default.")
+    which = "Pod CIDR, or one per IP family. Service traffic from outside of it is masqueraded."
     found.string("cluster-cidr", "", which)
     found.choice("proxy-mode", "nftables", ("nftables",), "How Services are implemented.")
     found.boolean("masquerade-all", False, "Masquerade all traffic to Services.")
-    which = "Ranges of the node's addresses that answer on node ports, or `primary`; all but loopback by default."
+    which = "CIDRs of the node IPs that serve NodePorts, or `primary`. Default: all except loopback."
     found.add(Flag("nodeport-addresses", (), which, "strings", node_port_ranges, repeated=True))
-    found.duration("nftables-min-sync-period", 1.0, "Least time between two changes of the rules.")
-    found.boolean("configure-pod-routes", True, "Keep routes to the other nodes' pods.")
+    found.duration("nftables-min-sync-period", 1.0, "Minimum interval between nftables rule syncs.")
+    found.boolean("configure-pod-routes", True, "Maintain routes to the pod CIDRs of other nodes.")
     found.string("pod-bridge", "cbr0", "Bridge of this node's pods.")
-    found.string("metrics-bind-address", "127.0.0.1:10249", "Where metrics are served; empty for nowhere.")
-    found.string("secure-metrics-address", "", "Where who has the right to may read them by HTTPS; empty for nowhere.")
-    found.string("tls-cert-file", "", "The certificate of --secure-metrics-address, which may appear later.")
-    found.string("tls-private-key-file", "", "Its key.")
-    found.string("healthz-bind-address", "0.0.0.0:10256", "Where load balancers ask for health; empty for nowhere.")
-    found.string("network-policy-socket", "", "Where the kubelet announces pods, or else their first packets may pass.")
-    found.string("apiservers-file", "", "File that gets the addresses of all apiservers, for this node's services.")
-    found.string("http-proxy-dir", "", "Folder of the proxy for outside HTTP requests; it runs while there are routes.")
-    found.boolean("cleanup", False, "Remove the rules and routes of this program, and end.")
+    found.string("metrics-bind-address", "127.0.0.1:10249", "Address of the metrics server; empty to disable.")
+    found.string("secure-metrics-address", "", "Address for metrics over HTTPS with RBAC; empty to disable.")
+    found.string("tls-cert-file", "", "Certificate for --secure-metrics-address; it may be created later.")
+    found.string("tls-private-key-file", "", "Private key of --tls-cert-file.")
+    found.string("healthz-bind-address", "0.0.0.0:10256", "Address of the health check server; empty to disable.")
+    found.string(
+        "network-policy-socket",
+        "",
+        "Unix socket on which the kubelet announces new pods. Without it, first packets may bypass NetworkPolicies.",
+    )
+    found.string("apiservers-file", "", "File to write all apiserver addresses to, for this node's components.")
+    found.string("http-proxy-dir", "", "Directory of the Ingress and Gateway proxy, which runs while routes exist.")
+    found.boolean("cleanup", False, "Remove kube-proxy's nftables rules and routes, and exit.")
     component_flags.declare(found)
     config_file.declare(found, Path(__file__).with_name("config.yaml"))
     return found
@@ -167,12 +171,12 @@ async def serve(values: Values, stop: asyncio.Event) -> int:
         if directory
         else None
     )
-    parts: dict[str, Callable[[], Awaitable[None]]] = {"open connections": partial(conntrack.enforce_sysctls, clock)}
+    parts: dict[str, Callable[[], Awaitable[None]]] = {"conntrack": partial(conntrack.enforce_sysctls, clock)}
     for network, service, policy in zip(networks, services, policies, strict=True):
         parts |= family_tasks(network.family, service, policy, informers)
     if socket:
-        parts["new pods"] = partial(announcements.serve, Path(socket), announce)
-        parts["addresses of pods"] = partial(guard.run, clock)
+        parts["pod announcements"] = partial(announcements.serve, Path(socket), announce)
+        parts["anti-spoofing"] = partial(guard.run, clock)
     if http is not None:
         parts["Ingresses"] = partial(http.run, informers)
     if values["secure-metrics-address"]:

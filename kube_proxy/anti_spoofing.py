@@ -39,7 +39,7 @@ log = logging.getLogger(__name__)
 FAMILY, TABLE = "bridge", "pod-senders"
 RESYNC_SECONDS = 30.0
 DEVICES, MAC_ADDRESSES, ADDRESSES = "pods-devices", "pods-cards", "pods-addresses"
-#: The same addresses twice, since nft has no word for the one that an answer to a neighbour is about.
+#: The same addresses in two sets, since nft has no keyword for the target address of a neighbour advertisement.
 ADDRESSES_6, TARGETS = "pods-addresses-6", "pods-targets-6"
 SETS = {
     DEVICES: "{ type ifname ; }",
@@ -51,11 +51,11 @@ RULES = (
     f"iifname != @{DEVICES} accept",
     f"iifname . ether saddr != @{MAC_ADDRESSES} drop",
     f"ether type ip iifname . ip saddr != @{ADDRESSES} drop",
-    # A host that looks for a free address asks with 0.0.0.0 (RFC 5227).
+    # ARP probes have the source address 0.0.0.0 (RFC 5227).
     f"ether type arp arp saddr ip != 0.0.0.0 iifname . arp saddr ip != @{ADDRESSES} drop",
 )
 RULES_6 = (
-    # A host that looks for a free address asks with :: (RFC 4862).
+    # Duplicate address detection uses the source address :: (RFC 4862).
     f"ether type ip6 ip6 saddr != :: iifname . ip6 saddr != @{ADDRESSES_6} drop",
     f"icmpv6 type nd-neighbor-advert iifname . @th,64,128 != @{TARGETS} drop",
     "icmpv6 type { nd-router-advert, nd-redirect } drop",
@@ -80,7 +80,7 @@ def table_script(v6: bool) -> str:
 
 REMOVE = f"add table {FAMILY} {TABLE}\ndelete table {FAMILY} {TABLE}\n"
 
-#: The numbers of rtnetlink's questions and attributes, and of nftables'.
+#: rtnetlink message types and attributes.
 _GET_LINKS, _GET_ADDRESSES = 18, 22
 _HARDWARE, _NAME, _OTHER_END, _MASTER, _NAMESPACE, _LINKS_OF = 1, 3, 5, 10, 37, 46
 _ADDRESS, _LOCAL, _ADDRESSES_OF = 1, 2, 10
@@ -89,7 +89,7 @@ _SOL_NETLINK, _STRICT = 270, 12  # NETLINK_GET_STRICT_CHK
 
 class AntiSpoofingFilter:
     def __init__(self, kernel: Nft, bridge: str, families: Set[str]) -> None:
-        """`families` of the pods' addresses, in nft's words: `ip`, `ip6`."""
+        """`families` are the pods' IP families as nft names them: `ip`, `ip6`."""
         self._kernel = kernel
         self._bridge = bridge
         self._families = families
@@ -124,7 +124,7 @@ class AntiSpoofingFilter:
                 self._trouble = ""
             except (NftError, OSError) as error:
                 if str(error) != self._trouble:
-                    log.error("pods can send with addresses of others: %s", error)
+                    log.error("failed to sync anti-spoofing rules; pods can spoof addresses: %s", error)
                 self._trouble = str(error)
 
     def _compare(self) -> str:
@@ -132,7 +132,7 @@ class AntiSpoofingFilter:
         with connect(NETFILTER) as kernel:
             present = {name: set(_elements(kernel, name)) for name in self._sets}
         with connect(socket.NETLINK_ROUTE) as kernel:
-            kernel.setsockopt(_SOL_NETLINK, _STRICT, 1)  # otherwise the kernel ignores whose addresses are asked for
+            kernel.setsockopt(_SOL_NETLINK, _STRICT, 1)  # otherwise the kernel ignores the target namespace
             devices = dict(_devices(kernel, self._bridge))
             added: dict[str, set[str]] = {name: set() for name in self._sets}
             for name in devices.keys() - present[DEVICES]:
@@ -144,7 +144,7 @@ class AntiSpoofingFilter:
                     for one in addresses:
                         for kind in (ADDRESSES_6, TARGETS) if ":" in one else (ADDRESSES,):
                             added.get(kind, set()).add(f"{name} . {one}")
-        # Lists may lack a device while others come and go.
+        # A dump may miss a device while others are added or removed.
         ended = {name for name in present[DEVICES] - devices.keys() if not _index(name)}
         changes = []
         for name, kind in self._sets.items():
@@ -164,7 +164,7 @@ def _nft_syntax(set_name: str, element: str) -> str:
 
 
 def _elements(kernel: socket.socket, name: str) -> Iterator[str]:
-    """A set's elements in nft's words. Raises FileNotFoundError if it is not there."""
+    """Yields a set's elements in nft syntax. Raises FileNotFoundError if the set does not exist."""
     head = struct.pack("!BBH", FAMILIES[FAMILY], 0, 0)
     for _, response in dump(kernel, ELEMENTS, head, text(1, TABLE) + text(2, name)):
         for _, element in attributes(response.get(3, b"")):
@@ -177,7 +177,7 @@ def _elements(kernel: socket.socket, name: str) -> Iterator[str]:
 
 
 def _devices(kernel: socket.socket, bridge: str) -> Iterator[tuple[str, Attributes]]:
-    master = _index(bridge)  # it comes with the first pod
+    master = _index(bridge)  # the bridge is created with the first pod
     wanted = attribute(_MASTER, struct.pack("=I", master))
     for _, link in dump(kernel, _GET_LINKS, bytes(16), wanted) if master else ():
         if b'"' not in link[_NAME]:  # nft cannot quote such a name, and CNI never chooses one
@@ -185,7 +185,7 @@ def _devices(kernel: socket.socket, bridge: str) -> Iterator[tuple[str, Attribut
 
 
 def _index(device: str) -> int:
-    """0 if it is not there."""
+    """Returns an interface's index, or 0 if it does not exist."""
     try:
         return socket.if_nametoindex(device)
     except OSError:
@@ -193,7 +193,7 @@ def _index(device: str) -> int:
 
 
 def _veth_peer_addresses(kernel: socket.socket, device: Attributes) -> tuple[list[str], list[str]]:
-    """Hardware and IP addresses at the pod's end."""
+    """Returns the MAC and IP addresses of the pod's end of a veth pair."""
     if _NAMESPACE not in device or _OTHER_END not in device:
         return [], []
     space, index = device[_NAMESPACE], device[_OTHER_END]
@@ -205,5 +205,5 @@ def _veth_peer_addresses(kernel: socket.socket, device: Attributes) -> tuple[lis
         if error.errno != errno.EINVAL:
             raise
         return [], []  # the pod has just ended, and its namespace with it
-    # Only those of IPv4 have a second one, for the host itself.
+    # Only IPv4 addresses have IFA_LOCAL, which takes precedence.
     return macs, [str(ip_address(one.get(_LOCAL) or one[_ADDRESS])) for head, one in found if head[4:8] == index]

@@ -1,6 +1,6 @@
-"""Writes the addresses of all apiservers to a file, which other services of this node read when their apiserver fails.
+"""Writes the addresses of all apiservers to a file, which this node's other components read for failover.
 
-The proxy watches all EndpointSlices anyway; that of Service default/kubernetes lists the running apiservers.
+The proxy watches all EndpointSlices anyway; that of the Service default/kubernetes lists the running apiservers.
 """
 
 from pathlib import Path

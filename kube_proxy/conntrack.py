@@ -1,4 +1,4 @@
-"""Looks after the kernel's connection tracking: its settings, and UDP flows that lead to no serving endpoint.
+"""Manages conntrack: sets its sysctls, and deletes UDP entries that point to no serving endpoint.
 
 The kernel ignores changed rules for existing flows. TCP needs no help, since a reset ends the flow. UDP clients would
 continue to send to the old endpoint.
@@ -17,7 +17,7 @@ from kube_proxy.rules.service_map import ServicePort
 
 log = logging.getLogger(__name__)
 
-#: An address, packed, and a port. Without an address: this port of the node.
+#: A packed IP and a port. An empty IP stands for a NodePort.
 AddressPort = tuple[bytes, int]
 #: Where clients send to, and the endpoints that may keep such flows.
 Frontends = Mapping[AddressPort, frozenset[AddressPort]]
@@ -28,12 +28,12 @@ _ADDRESSES, _PORTS = 1, 2  # CTA_TUPLE_IP, CTA_TUPLE_PROTO
 _PROTOCOL = 1  # CTA_PROTO_NUM, whose bit in a filter is 1 << 3
 #: Sources have an odd number and destinations the next one, for both families.
 _SOURCES, _TARGETS, _SOURCE_PORT, _TARGET_PORT = (1, 3), (2, 4), 2, 3
-#: So many flows are deleted by one message.
+#: Flows deleted per netlink send.
 _BATCH_SIZE = 200
 
 SETTINGS = {
     "max": min(max(1 << 17, (os.cpu_count() or 1) << 15), 1 << 20),  # connections
-    "tcp_timeout_close_wait": 3600,  # seconds in which the server may still answer a client that sends nothing more
+    "tcp_timeout_close_wait": 3600,  # seconds during which a server may still respond on a half-closed connection
     # Packets outside of the window are translated, too. Otherwise they would arrive with the endpoint's address instead
     # of the Service's, and the client would reset the connection. (With iptables, upstream drops them.)
     "tcp_be_liberal": 1,
@@ -41,8 +41,9 @@ SETTINGS = {
 
 
 async def enforce_sysctls(clock: Clock, folder: Path = Path("/proc/sys/net/netfilter")) -> None:
-    """Periodically raises conntrack sysctls that are below `SETTINGS`, until cancelled. They appear with the first
-    rules, and are read-only in some containers.
+    """Periodically raises conntrack sysctls that are below `SYSCTL_MINIMUMS`, until cancelled.
+
+    They appear with the first rules, and are read-only in some containers.
     """
     while True:
         for name, value in SETTINGS.items():
@@ -51,7 +52,7 @@ async def enforce_sysctls(clock: Clock, folder: Path = Path("/proc/sys/net/netfi
                 if int(file.read_text()) < value:
                     file.write_text(str(value))
             except OSError as error:
-                log.debug("%s stays as it is: %s", file.name, error.strerror)
+                log.debug("cannot set sysctl %s: %s", file.name, error.strerror)
         await clock.sleep(30.0)
 
 
@@ -93,7 +94,7 @@ def clear_stale_entries(fronts: Frontends, v6: bool = False) -> int:
                 flows = (attribute(0x8000 | _ORIGINAL, flow[_ORIGINAL]) for flow in stale[start : start + _BATCH_SIZE])
                 kernel.send(b"".join(message(_DELETE, REQUEST, head + flow) for flow in flows))
     except OSError as error:
-        log.warning("old UDP flows stay: %s", error)
+        log.warning("failed to clear stale UDP conntrack entries: %s", error)
         return 0
     return len(stale)
 
@@ -109,7 +110,7 @@ def _is_stale(flow: Mapping[int, bytes], fronts: Frontends) -> bool:
         return False
     answers = parts(flow[_REPLY])
     source = _one(answers[_ADDRESSES], _SOURCES), int.from_bytes(parts(answers[_PORTS])[_SOURCE_PORT])
-    # Nobody serves there any more: flows that were never redirected are not a Service's.
+    # For a removed Service, keep the flows that were never DNATed: they do not belong to it.
     return source not in (allowed or {target})
 
 

@@ -9,10 +9,9 @@ from component_base.processes import server_of, start_ticks
 #: Marks our routes and IPv6 addresses in the kernel: a number above RTPROT_STATIC that nobody else uses.
 PROTOCOL = 157
 
-#: The file with HAProxy's process id and its `component_base.processes.start_ticks`, in the folder of
-#: `--http-proxy-dir`.
+#: The file in `--http-proxy-dir` with HAProxy's PID and its `component_base.processes.start_ticks`.
 HTTP_PROXY_PID = "pid"
-#: Where its worker takes commands, in the same folder.
+#: HAProxy's Runtime API socket, in the same directory.
 SOCKET = "admin.sock"
 
 
@@ -22,7 +21,7 @@ def http_proxy_pid(folder: Path) -> int:
         pid, began = (folder / HTTP_PROXY_PID).read_text().split()
         if start_ticks(int(pid)) == began:
             return int(pid)
-    with contextlib.suppress(OSError):  # kube_proxy may have ended before it noted the id; the master leads a session
+    with contextlib.suppress(OSError):  # no PID file if kube-proxy died early; the master is the session leader
         if (server := server_of(str(folder / SOCKET))) and start_ticks(master := os.getsid(server)):
             return master
     return 0

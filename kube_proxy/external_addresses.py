@@ -1,10 +1,9 @@
-"""Which external addresses of Services this node translates.
+"""Decides which external IPs of Services this node translates.
 
-Users choose `externalIPs` freely, and so could take over what others serve there. Therefore
-
-- addresses of Services and pods belong to these,
-- a port on which a program of this node listens stays its own,
-- another node's address is left to that node, which knows its ports.
+Users choose `externalIPs` freely, and so could hijack other traffic. Therefore this node skips
+- addresses in the Service and pod CIDRs,
+- ports on which a local process listens,
+- the addresses of other nodes, which know their own ports.
 """
 
 from collections.abc import Iterable
@@ -22,12 +21,12 @@ from kube_proxy.rules.service_map import ServicePort
 class ReservedAddresses:
     """The IPs and ports that a Service's external IPs may not take over.
 
-    Create an instance per sync, since it caches the listening sockets. `usable` blocks for a few milliseconds.
+    Create an instance per sync, since it caches the listening sockets. `filter_port` blocks for a few milliseconds.
     """
 
     #: The addresses that belong to Services and pods, as CIDRs.
     ranges: tuple[str, ...]
-    #: Those of all other nodes.
+    #: The addresses of all other nodes.
     elsewhere: frozenset[str]
 
     def usable(self, port: ServicePort) -> ServicePort:
@@ -49,7 +48,7 @@ class ReservedAddresses:
         return [[found for one in self.ranges if (found := span(one, v6))] for v6 in (False, True)]
 
     def _is_used(self, protocol: str, address: str, port: int) -> bool:
-        """Nobody can open a socket with an address that this node does not have."""
+        """Returns whether a local process listens on this port, and the address belongs to this node."""
         listening = self._listening
         return any((protocol, one, port) in listening for one in (address, *ANY)) and has_address(address)
 

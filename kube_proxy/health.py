@@ -1,4 +1,4 @@
-"""Health pages for load balancers: whether the proxy works, and whether a Service has endpoints here."""
+"""Health endpoints for load balancers: whether the proxy is healthy, and whether a Service has local endpoints."""
 
 import asyncio
 import json
@@ -70,7 +70,7 @@ class ServiceHealthServer:
                 of_all_ports = own.setdefault(port, (service.namespace, service.name, set()))[2]
                 of_all_ports.update(e.ip for e in service.endpoints if e.is_local and e.ready)
         self._local[v6] = own
-        async with self._turn:  # the other IP family may be at work
+        async with self._turn:  # both IP families update the listeners
             wanted = self._local.get(False, {}) | self._local.get(True, {})
             for port in self._servers.keys() - wanted.keys():
                 await self._servers.pop(port).stop(0)
@@ -80,7 +80,7 @@ class ServiceHealthServer:
                     await server.start()
                 except OSError as error:
                     if port not in self._refused:
-                        log.warning("health of %s/%s is not served: %s", *wanted[port][:2], error.strerror)
+                        log.warning("cannot serve healthCheckNodePort of %s/%s: %s", *wanted[port][:2], error.strerror)
                     self._refused.add(port)
                     continue
                 self._refused.discard(port)

@@ -1,9 +1,9 @@
-"""Makes this node answer for addresses of the load balancers' pool.
+"""Assigns load balancer pool IPs to this node, and announces them by ARP or NDP.
 
-The controller for load balancers chooses one node for each address. That node has an IPv4 address on its loopback
-device: Linux then answers ARP requests for it on all devices. Questions for an IPv6 address are only answered on the
-device that has it, so it is on the one of its network, and deprecated: nothing takes such an address as its own source.
-A node that takes an address over announces this to its neighbours, which would otherwise go on sending to the old one.
+The load balancer controller chooses one node for each IP. An IPv4 address goes on the loopback interface, since Linux
+then replies to ARP requests for it on all interfaces. Neighbour solicitations are only answered on the interface that
+has the address, so an IPv6 address goes on the interface of its subnet, marked deprecated so that it is never used as a
+source. A node that takes over an IP announces it, or neighbours would keep sending to the old node.
 """
 
 import logging
@@ -41,7 +41,7 @@ class LoadBalancerIPs:
     def __init__(self, v6: bool = False) -> None:
         self._family = socket.AF_INET6 if v6 else socket.AF_INET
         self._length = 128 if v6 else 32
-        #: The addresses of which all neighbours know.
+        #: The addresses that were announced on all their interfaces.
         self._announced: set[str] = set()
 
     def reconcile(self, addresses: Collection[str]) -> None:
@@ -69,21 +69,21 @@ class LoadBalancerIPs:
                         more = {"proto": PROTOCOL, "flags": _IFA_F_NODAD, "preferred": 0, "valid": _FOREVER}
                     try:
                         kernel.addr("add", index=index, address=address, prefixlen=self._length, **more)
-                        log.info("this node answers for %s now", address)
+                        log.info("added load balancer IP %s to this node", address)
                     except NetlinkError as error:  # such as an address that the host has already
-                        log.warning("the load balancers' address %s is not held here: %s", address, error)
+                        log.warning("failed to add load balancer IP %s: %s", address, error)
                         addresses = set(addresses) - {address}
-                # Also those that an earlier process has added: it may have ended before it announced them.
+                # Includes IPs that an earlier process added: it may have exited before announcing them.
                 for address in sorted(set(addresses) - self._announced):
                     if self._announce(kernel, address):
                         self._announced.add(address)
         except (NetlinkError, OSError) as error:
-            log.warning("the load balancers' addresses %s are not all held here: %s", sorted(addresses), error)
+            log.warning("failed to sync load balancer IPs %s: %s", sorted(addresses), error)
 
     def _links(self, kernel: Any, address: str) -> Iterator[Any]:
         """The devices whose network contains the address."""
         for link in kernel.get_links():
-            # Tunnels know no ARP, and most have no hardware address; nobody hears a device that is down.
+            # Skip interfaces that are down, and tunnels, which have no ARP and mostly no MAC address.
             if link["ifi_type"] != ETHERNET or not link["flags"] & _IFF_UP:
                 continue
             found = kernel.get_addr(family=self._family, index=link["index"])
@@ -93,9 +93,7 @@ class LoadBalancerIPs:
                 yield link
 
     def _announce(self, kernel: Any, address: str) -> bool:
-        """Tells the neighbours on each network that contains the address. Returns whether all were told: a device that
-        fails does not keep the others from it.
-        """
+        """Announces the IP on each interface whose subnet contains it. Returns whether all succeeded."""
         all_announced = True
         for link in self._links(kernel, address):
             name = link.get_attr("IFLA_IFNAME")
@@ -103,7 +101,7 @@ class LoadBalancerIPs:
                 _send_announcement(name, bytes.fromhex(link.get_attr("IFLA_ADDRESS").replace(":", "")), address)
             except OSError as error:
                 all_announced = False
-                log.warning("%s is not announced on %s yet: %s", address, name, error)
+                log.warning("failed to announce %s on %s: %s", address, name, error)
         return all_announced
 
 
@@ -113,7 +111,7 @@ def _send_announcement(device: str, hardware: bytes, address: str) -> None:
             wire.bind((device, 0))
             wire.send(announcement(hardware, address))
         return
-    # An advertisement that nobody asked for, and that overrides what neighbours remember (RFC 4861, 4.4 and 7.2.6).
+    # An unsolicited neighbour advertisement with the override flag (RFC 4861, 4.4 and 7.2.6).
     message = struct.pack("!BBHI", 136, 0, 0, 0x20000000) + socket.inet_pton(socket.AF_INET6, address)
     with socket.socket(socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6) as wire:
         wire.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, device.encode())

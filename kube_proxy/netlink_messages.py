@@ -25,10 +25,9 @@ def message(kind: int, flags: int, body: bytes) -> bytes:
 
 
 def dump(kernel: socket.socket, kind: int, head: bytes, wanted: bytes = b"") -> Iterator[tuple[bytes, Attributes]]:
-    """Sends a netlink dump request and yields each entry's fixed header and attributes.
+    """Sends a netlink dump request and yields the fixed header and attributes of each entry.
 
-    `head` is the request's fixed header and `wanted` its attributes. Exhaust the iterator before reusing the socket.
-    Raises OSError.
+    `header` and `attrs` form the request. Exhaust the iterator before reusing the socket. Raises OSError.
     """
     kernel.send(message(kind, REQUEST | _DUMP, head + wanted))
     for answer, _, body in read_responses(kernel):

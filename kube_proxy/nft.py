@@ -23,7 +23,7 @@ _KEY, _LEFT = 1, 5  # NFTA_SET_ELEM_KEY, NFTA_SET_ELEM_EXPIRATION
 
 
 class NftError(Exception):
-    """nft or the kernel refused a transaction, or did not answer. The message is the beginning of the output."""
+    """nft or the kernel rejected a transaction, or did not respond. The message is the beginning of the output."""
 
 
 class Nft:
@@ -43,7 +43,7 @@ class Nft:
                 rules = dump(kernel, _GET_RULES, struct.pack("!BBH", FAMILIES[family], 0, 0), text(1, name))
                 return next(rules, None) is not None
         except OSError as error:
-            raise NftError(f"the tables cannot be listed: {error}") from error
+            raise NftError(f"failed to list nftables tables: {error}") from error
 
 
 def affinity_entries(family: str, table: str, sets: Mapping[str, str]) -> Iterator[ElementChange]:
@@ -56,7 +56,7 @@ def affinity_entries(family: str, table: str, sets: Mapping[str, str]) -> Iterat
                 for _, response in dump(kernel, ELEMENTS, head, text(1, table) + text(2, name)):
                     for _, element in attributes(response.get(3, b"")):
                         found = parts(element)
-                        # The kernel refuses more than the set's own time.
+                        # The kernel rejects an expiration above the set's timeout.
                         seconds = max(1, int.from_bytes(found.get(_LEFT, b"")) // 1000)
                         clients[f"{ip_address(parts(found[_KEY])[1])} expires {seconds}s"] = ""
             yield ElementChange(name, sets[name], (), clients)
@@ -73,7 +73,7 @@ class TableWriter:
         self._kernel = kernel
         self._network = network
         self._table = table
-        #: Whether the kernel has the draft's table, apart from the changes that the draft has noted.
+        #: Whether the kernel has the desired table, apart from its pending changes.
         self.is_there = False
 
     def take(self, draft: DesiredTable) -> Pending:
@@ -85,9 +85,7 @@ class TableWriter:
         return change, not self.is_there
 
     async def write(self, pending: Pending) -> None:
-        """Applies a pending change. Raises NftError if nothing was applied; the next `take` then returns the whole
-        table.
-        """
+        """Applies a pending change. Raises NftError if nothing was applied; the next change is then the whole table."""
         change, is_whole = pending
         if not change and not is_whole:
             return
@@ -101,7 +99,7 @@ class TableWriter:
         self.is_there = True
 
     async def look(self) -> bool:
-        """Whether the table is there: other programs may remove it. Raises NftError if that cannot be determined."""
+        """Returns whether the table still exists, since other software may delete it. Raises NftError if unknown."""
         self.is_there = self.is_there and await self._kernel.has_table(self._network.family, self._table)
         return self.is_there
 

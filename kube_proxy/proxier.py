@@ -1,6 +1,6 @@
 """Runs the proxy: watches set a flag, and one loop updates the kernel with one transaction at a time.
 
-The first transaction replaces everything that an earlier process has left; so does the next one after a refused
+The first transaction replaces everything that an earlier process has left; so does the next one after a rejected
 transaction. Changes within `min_sync_seconds` share a transaction. Other programs may delete our table (`nft flush
 ruleset`), and routes disappear with their network interface, so both are checked every `SYNC_PERIOD_SECONDS`.
 """
@@ -23,7 +23,7 @@ from kube_proxy.health import ServiceHealthServer
 from kube_proxy.load_balancer_ips import LoadBalancerIPs
 from kube_proxy.nft import Nft, NftError, Pending, TableWriter
 from kube_proxy.routes import RouteTable
-from kube_proxy.routes import desired_routes as wanted
+from kube_proxy.routes import desired_routes
 from kube_proxy.rules.base import TABLE, NetworkConfig
 from kube_proxy.rules.service_map import service_ports
 from kube_proxy.rules.services import ServiceRules
@@ -36,16 +36,16 @@ RETRY_SECONDS = 5.0
 SYNC_PERIOD_SECONDS = 30.0  # upstream's sync period
 HEALTH_TIMEOUT_SECONDS = 2 * SYNC_PERIOD_SECONDS
 
-SYNC_SECONDS = DurationHistogram("kubeproxy_sync_proxy_rules_duration_seconds", "Time for one change of the rules.")
+SYNC_SECONDS = DurationHistogram("kubeproxy_sync_proxy_rules_duration_seconds", "Latency of one rule sync.")
 #: Upstream's buckets.
 _PROGRAMMING = (0.25, 0.5, *map(float, range(1, 60)), *map(float, range(60, 120, 5)), *map(float, range(120, 301, 30)))
 PROGRAMMING_SECONDS = DurationHistogram(
     "kubeproxy_network_programming_duration_seconds",
-    "From the change of a Service or pod to the kernel's rules.",
+    "Latency from a Service or pod change until the rules are programmed.",
     ("ip_family",),
     _PROGRAMMING,
 )
-FAILURES = Counter("kubeproxy_sync_proxy_rules_nftables_sync_failures_total", "Transactions the kernel refused.")
+FAILURES = Counter("kubeproxy_sync_proxy_rules_nftables_sync_failures_total", "Number of failed nftables syncs.")
 SERVICES = Gauge("kubeproxy_sync_proxy_rules_services", "Service ports in the rules.")
 _OWNER, _EXTERNAL = "service", "external"
 #: `namespace/name`, the Service unless it is gone, its slices.
@@ -53,7 +53,7 @@ Changed = tuple[str, views.Service | None, list[views.EndpointSlice]]
 
 
 class ServiceChangeTracker:
-    """Follows Services and their EndpointSlices, and remembers which Services have changed."""
+    """Watches Services and their EndpointSlices, and tracks which Services have changed."""
 
     def __init__(self, informers: InformerFactory, on_change: Callable[[], None]) -> None:
         self._services = informers.of("/api/v1/services", views.Service)
@@ -104,7 +104,7 @@ class Proxier:
         held: LoadBalancerIPs | None = None,
         health: ServiceHealthServer | None = None,
     ) -> None:
-        """Serves one IP family, that of `network`. The services of both share `health`."""
+        """Serves the IP family of `network`. The proxiers of both families share `health`."""
         self._dirty = asyncio.Event()
         self._verify = asyncio.Event()
         self._watch = ServiceChangeTracker(informers, self._changed)
@@ -119,20 +119,20 @@ class Proxier:
         self._created_at = clock.now()
         self._min_sync = min_sync_seconds
         self._held = held
-        #: The addresses that this node answers for, by Service, and those that the kernel has been told.
+        #: The load balancer IPs that this node announces, by Service, and those last applied to the kernel.
         self._homes: dict[str, frozenset[str]] = {}
         self._held_now: frozenset[str] | None = None
         self._nodes_dirty = True
-        #: The addresses of all nodes, and of those but this one.
+        #: The addresses of all nodes, and of all other nodes.
         self._node_addresses = self._elsewhere = frozenset[str]()
-        #: Where UDP flows may lead to the wrong place when the kernel has the new rules.
+        #: The UDP frontends whose conntrack entries must be checked after the next sync.
         self._fronts: dict[conntrack.AddressPort, frozenset[conntrack.AddressPort]] = {}
         #: When the first change was seen that the kernel does not have yet.
         self._waiting_since: float | None = None
-        #: Services with a port for load balancers' health checks.
+        #: Services with a healthCheckNodePort.
         self._checked: set[str] = set()
         self._troubles = ErrorIsolator("rules for Services")
-        #: Services whose last change failed; it is tried again with each look at the kernel.
+        #: Services whose last update failed; they are retried at each periodic resync.
         self._behind: set[str] = set()
         #: The kernel has had our table, and nobody has removed it since.
         self._had_rules = False
@@ -170,13 +170,13 @@ class Proxier:
     def _on_node(self, old: Node | None, new: Node | None) -> None:
         parts = [(n.spec.podCIDR, n.spec.podCIDRs, n.status, n.metadata.labels.get(ZONE)) for n in (old, new) if n]
         if len(parts) == 2 and parts[0] == parts[1]:
-            return  # such as the taints of many nodes that fall silent: each would have all routes read again
+            return  # for example taints on many unreachable nodes, each of which would reread all routes
         self._nodes_dirty = True
         self._on_range(old, new)
 
     async def run(self) -> None:
         """Runs the sync loop until cancelled. The informers must have synced."""
-        self._writer.is_there = False  # an earlier call may have ended anywhere
+        self._writer.is_there = False  # an earlier run may have been interrupted
         self._dirty.set()
         next_look = self._clock.monotonic() + SYNC_PERIOD_SECONDS
         while True:
@@ -194,7 +194,7 @@ class Proxier:
                 await self.sync()
             except NftError as error:
                 FAILURES.add()
-                log.error("the kernel refused the rules, all of them are written again: %s", error)
+                log.error("nftables sync failed; retrying with a full sync: %s", error)
                 await self._look_for_table()
                 self._dirty.set()
                 await wait_at_most(RETRY_SECONDS, self._verify, self._clock)
@@ -257,7 +257,9 @@ class Proxier:
         return self._writer.take(self._rules.draft)
 
     async def _resync_kernel(self) -> None:
-        """Restores what others removed, and looks again at ports on which a program may listen now, or no more."""
+        """Restores rules, routes and IPs that others removed, and rechecks the ports on which local processes
+        listen.
+        """
         self._watch.requeue_external_ips()
         for name in sorted(self._behind | self._checked):
             self._watch.note(name)
@@ -271,14 +273,14 @@ class Proxier:
             is_there = await self._kernel.has_table(self._network.family, TABLE)
         except NftError as error:
             if str(error) != self._blindness:
-                log.warning("whether the rules are still there is not known: %s", error)
+                log.warning("failed to check whether the nftables table exists: %s", error)
             self._blindness = str(error)
             return
         self._blindness = ""
         if self._had_rules and not is_there:
-            log.warning("somebody removed the table %s, all rules are written again", TABLE)
+            log.warning("nftables table %s was deleted externally; recreating it", TABLE)
             self._had_rules = self._writer.is_there = False
-            # Flows that began without the table lead to the Services' own addresses.
+            # Flows that began without the table were not DNATed.
             for ports in self._rules.ports.values():
                 self._fronts |= conntrack.changed_frontends([], ports)
             self._changed()
@@ -298,10 +300,10 @@ class Proxier:
         if self._routes is not None:
             # On another thread, since pyroute2 has an event loop of its own.
             here, reconcile, nodes = self._network, self._routes.reconcile, self._nodes.values()
-            await asyncio.to_thread(lambda: reconcile(*wanted(nodes, here.node_name, here.cluster_cidr)))
+            await asyncio.to_thread(lambda: reconcile(*desired_routes(nodes, here.node_name, here.cluster_cidr)))
 
     def _begin_again(self) -> None:
-        """Makes all rules anew, after a change of the network on which they depend."""
+        """Rebuilds all rules after a change of the network configuration."""
         old, self._rules = self._rules, ServiceRules(self._network)
         for name, ports in old.ports.items():
             with self._troubles.of(name):

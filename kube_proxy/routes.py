@@ -34,8 +34,8 @@ def desired_routes(nodes: Iterable[Node], own_name: str, cluster_cidr: str) -> t
             place = bisect.bisect(taken, part)
             is_free = not any(one[0] <= part[1] and part[0] <= one[1] for one in taken[max(place - 1, 0) : place + 1])
             if cluster is None or not cluster[0] <= part[0] <= part[1] <= cluster[1] or not is_free:
-                why = "another node has a part of it" if not is_free else f"it is not in --cluster-cidr={cluster_cidr}"
-                refused.add(f"no route to the pods {cidr} of node {node.metadata.name}: {why}")
+                why = "it overlaps another node's" if not is_free else f"it is not in --cluster-cidr={cluster_cidr}"
+                refused.add(f"no route to pod CIDR {cidr} of node {node.metadata.name}: {why}")
                 continue
             taken.insert(place, part)
             gateway = node.internal_ip(v6)
@@ -53,8 +53,9 @@ class RouteTable:
         self.troubles: set[str] = set()
 
     def reconcile(self, routes: Mapping[str, str], refused: Iterable[str] = ()) -> None:
-        """Updates the kernel's pod routes to match `routes`. Errors and the warnings in `refused` are logged when they
-        first appear.
+        """Updates the kernel's pod routes to match `routes`.
+
+        Errors and `warnings` are logged when they first appear.
         """
         from pyroute2 import IPRoute  # imported late: large, and not needed on a single node
         from pyroute2.netlink.exceptions import NetlinkError
@@ -73,16 +74,16 @@ class RouteTable:
                 changes = [("del", {"dst": d}) for d in ours if d not in routes or d in others]
                 for d, gateway in routes.items():
                     if d in others:
-                        errors.add(f"no route to the pods {d} by {gateway}: somebody else has one to them")
+                        errors.add(f"no route to pod CIDR {d} via {gateway}: a conflicting route exists")
                     elif ours.get(d) != gateway:
                         changes.append(("replace" if d in ours else "add", {"dst": d, "gateway": gateway}))
                 for command, words in changes:
                     try:
                         kernel.route(command, proto=PROTOCOL, **words)
-                    except (NetlinkError, OSError) as error:  # OSError: the gateway is no address
-                        errors.add(f"cannot {command} the route to pods {' by '.join(words.values())}: {error}")
+                    except (NetlinkError, OSError) as error:  # OSError: invalid gateway address
+                        errors.add(f"cannot {command} the route to pod CIDR {' via '.join(words.values())}: {error}")
         except (NetlinkError, OSError) as error:
-            errors.add(f"the routes cannot be read: {error}")
+            errors.add(f"failed to list routes: {error}")
         for message in sorted(errors - self.troubles):
             log.warning("%s", message)
         self.troubles = errors

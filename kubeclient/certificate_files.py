@@ -1,6 +1,6 @@
 """Certificates on disk, in upstream's places: <cert-dir>/kubelet-client-current.pem and kubelet-server-current.pem.
 
-Each has the certificate and its key, and is replaced atomically, in time before the certificate ends.
+Each has the certificate and its key, and is replaced atomically, before the certificate expires.
 """
 
 from collections.abc import Sequence

@@ -22,7 +22,7 @@ WAIT_SECONDS = 900.0
 
 
 class CertificateRequestError(Exception):
-    """The signer has denied the certificate, or has not answered in time."""
+    """The CSR was denied, failed, or was not signed in time."""
 
 
 class CSRClient(Protocol):
@@ -79,7 +79,7 @@ async def request_certificate(
     }
     created = await api.create(COLLECTION, body)
     name = created["metadata"]["name"]
-    log.info("asked %s for a certificate: %s", wish.signer, name)
+    log.info("requested a certificate from %s: CSR %s", wish.signer, name)
     certificate = await _wait(api, clock, name, patience)
     return KeyPair(certificate, private_pem(key))
 
@@ -97,5 +97,5 @@ async def _wait(api: CSRClient, clock: Clock, name: str, patience: float) -> byt
         await clock.sleep(delay)
         delay = min(delay * 1.5, 5.0)
     raise CertificateRequestError(
-        f"nobody has decided about {name}; approve it with: kubectl certificate approve {name}"
+        f"CSR {name} is still pending; approve it with: kubectl certificate approve {name}"
     )

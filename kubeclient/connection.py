@@ -14,14 +14,14 @@ import httptools
 
 from component_base.late_httpx import httpx
 
-#: Bytes of an answer that may wait for their reader: beyond HIGH_WATER the peer pauses, until LOW_WATER.
+#: Reading pauses above HIGH_WATER buffered response bytes, and resumes below LOW_WATER.
 HIGH_WATER = 1 << 20
 LOW_WATER = 1 << 18
-#: The most bytes of all headers of an answer; the apiserver sends less than 1 KB.
+#: The maximum size of all response headers; the apiserver sends less than 1 KB.
 MAX_HEAD_BYTES = 256 * 1024
-#: A client that only reads a watch never notices that its peer lost power or that a router forgot the connection, and
-#: would work on old state for minutes. So the kernel asks the peer after 6 s of silence, again 2 s later, and gives up
-#: after 10 s; likewise when a request is not acknowledged for 10 s. Then the client goes on at another apiserver.
+#: A client that only reads a watch would not notice a dead peer or a connection dropped by a router, and would use
+#: stale state for minutes. So TCP keepalive probes after 6 s of silence and 2 s later, and gives up after 10 s, as it
+#: does for an unacknowledged request. The client then fails over to another apiserver.
 KEEPALIVE = (
     (socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1),
     (socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 6),
@@ -31,14 +31,18 @@ KEEPALIVE = (
 
 
 class HttpConnection(asyncio.Protocol):
-    """A keep-alive HTTP/1.1 client connection. For each request call `ask`, `head`, and then `body`, or `chunk` until
-    it returns b"".
+    """A keep-alive HTTP/1.1 client connection.
+
+    For each request call `send_request`, `read_status`, and then `body`, or `chunk` until it returns empty bytes.
     """
 
     def __init__(
         self, loop: asyncio.AbstractEventLoop, lost: "Callable[[HttpConnection], None]", idle_seconds: float
     ) -> None:
-        """Closes itself after `idle_seconds` without a request. Calls `lost` when it is closed, by either side."""
+        """The connection closes after `idle_seconds` without a request.
+
+        `on_closed` is called when either side closes it.
+        """
         self._loop = loop
         self._lost = lost
         self._idle_seconds = idle_seconds
@@ -46,8 +50,8 @@ class HttpConnection(asyncio.Protocol):
         self._parser = httptools.HttpResponseParser(self)
         self._timer: asyncio.TimerHandle | None = None
         self._waiter: asyncio.Future[None] | None = None
-        #: A text becomes an httpx.RemoteProtocolError if somebody still expects an answer. Most connections end without
-        #: that, and making the error would import httpx, which takes 3 MB.
+        #: A string becomes an httpx.RemoteProtocolError only if a response is still expected. That is rare, and
+        #: creating the error imports httpx, which takes 3 MB.
         self._failure: Exception | str | None = None
         self._rest(loop.time())
         self._clear()
@@ -71,7 +75,7 @@ class HttpConnection(asyncio.Protocol):
     # -- Called by its user
 
     def ask(self, request: bytes, patience: float | None) -> None:
-        """Sends a whole request. Reading the answer fails after `patience` seconds of silence (None: never)."""
+        """Sends a complete request. `timeout` is the read timeout in seconds; None disables it."""
         assert self._transport is not None, "not connected"
         self._clear()
         self.busy = True
@@ -106,7 +110,7 @@ class HttpConnection(asyncio.Protocol):
 
     @property
     def reusable(self) -> bool:
-        """Whether another request may follow: the answer was read to its end, and the peer keeps the connection."""
+        """Whether the response was fully read and the connection is still open."""
         here = self._transport is not None and not self._transport.is_closing()
         return here and self._complete and not self._chunks and self._failure is None
 
@@ -153,7 +157,7 @@ class HttpConnection(asyncio.Protocol):
         try:
             self._parser.feed_data(data)
         except httptools.HttpParserError as error:
-            self._fail(httpx.RemoteProtocolError(f"this is no HTTP answer: {error}"))
+            self._fail(httpx.RemoteProtocolError(f"malformed HTTP response: {error}"))
             return
         if self._framing > MAX_HEAD_BYTES:
             self._fail(httpx.RemoteProtocolError(f"the response's headers are larger than {MAX_HEAD_BYTES} bytes"))
@@ -165,14 +169,14 @@ class HttpConnection(asyncio.Protocol):
 
     def eof_received(self) -> None:
         if self._read_head and self._until_closed and not self._complete:
-            self._finish()  # an answer without a length ends when its connection closes
+            self._finish()  # a response without a length ends at EOF
 
     def connection_lost(self, error: Exception | None) -> None:
         if self._timer is not None:
             self._timer.cancel()
         if self._failure is None:
             said = f": {error}" if error is not None else ""
-            self._failure = f"the server closed the connection without an answer{said}"
+            self._failure = f"the server closed the connection without a response{said}"
         self._transport = None
         self._wake()
         self._lost(self)
@@ -204,7 +208,7 @@ class HttpConnection(asyncio.Protocol):
         if left > 0.001:
             self._look_in(left)
         elif self.busy:
-            self._fail(httpx.ReadTimeout(f"the server said nothing for {self._patience:g} s"))
+            self._fail(httpx.ReadTimeout(f"read timed out after {self._patience:g} s"))
         else:
             self.close()
 
@@ -213,7 +217,7 @@ class HttpConnection(asyncio.Protocol):
     def on_header(self, name: bytes, value: bytes) -> None:
         self._size += len(name) + len(value)
         if self._size > MAX_HEAD_BYTES:
-            raise ValueError(f"the headers of an answer are larger than {MAX_HEAD_BYTES} bytes")
+            raise ValueError(f"the response's headers are larger than {MAX_HEAD_BYTES} bytes")
         name = name.lower()
         if name in (b"content-length", b"transfer-encoding"):
             self._until_closed = False
@@ -232,7 +236,7 @@ class HttpConnection(asyncio.Protocol):
     def on_message_complete(self) -> None:
         if self._read_head:
             self._finish()
-        else:  # 100 Continue and the like; the real answer follows
+        else:  # 1xx: the final response follows
             self.headers.clear()
 
     def _finish(self) -> None:
@@ -241,4 +245,4 @@ class HttpConnection(asyncio.Protocol):
             self._rest(self._loop.time())
             self._look_in(self._idle_seconds)
         else:
-            self._failure = "the server closes the connection after this answer"
+            self._failure = "the server closes the connection after this response"

@@ -25,7 +25,7 @@ CONNECT_SECONDS = 10.0
 IDLE_SECONDS = 90.0
 #: The most idle connections; those that a burst opened beyond this number are closed after their request.
 IDLE_CONNECTIONS = 64
-#: RFC 9113 advises servers to take at least so many requests on one connection.
+#: The minimum number of concurrent streams that RFC 9113 recommends.
 _USUAL_STREAMS = 100
 _MOST_REFUSALS = 3
 #: For a head that is too large, a server may close the connection with all its watches.
@@ -61,8 +61,9 @@ class RoundTripper(Protocol):
     async def send(
         self, method: str, target: str, headers: Mapping[str, str], content: bytes | None, patience: float | None
     ) -> StreamedResponse:
-        """Sends a request and returns once the response headers arrive. `patience` is the read timeout in seconds; None
-        disables it.
+        """Sends a request and returns once the response headers arrive.
+
+        `timeout` is the read timeout in seconds; None disables it.
         """
 
     async def close(self) -> None: ...
@@ -91,10 +92,10 @@ class ConnectionPool:
         at: tuple[str, int] | None = None,
         shared_tls: Callable[[], ssl.SSLContext] | None = None,
     ) -> None:
-        """The path of the URL `server` is put before every request's; its certificate must contain `tls_name`.
+        """The path of the URL `server` prefixes every request path. The server's certificate must match `tls_name`.
 
-        `at` is the host and port to connect to, if they differ from those of the URL. With `shared_tls`, which must
-        offer HTTP/2, GETs share a connection. Writes do not: they wait behind no list, and reach all workers.
+        `dial_address` overrides the URL's host and port. With `http2_tls`, GETs are multiplexed over HTTP/2. Writes are
+        not, so that they never queue behind a list and are spread over all apiserver workers.
         """
         url = urlsplit(server)
         assert url.hostname is not None, f"{server} names no host"
@@ -104,7 +105,7 @@ class ConnectionPool:
         self._authority = url.netloc.rpartition("@")[2]
         self._shared_tls = shared_tls
         self._shared: list[SharedConnection] = []
-        #: The last attempt to open one of these, for which all GETs wait.
+        #: The latest HTTP/2 connection attempt, which all GETs wait for.
         self._sharing: asyncio.Future[None] | None = None
         self._idle: list[HttpConnection] = []
         self._most_idle = idle
@@ -158,7 +159,8 @@ class ConnectionPool:
             if connection is None:
                 if self._sharing is None or self._sharing.done():
                     self._sharing = asyncio.ensure_future(self._share(self._shared_tls()))
-                    self._sharing.add_done_callback(lambda done: done.cancelled() or done.exception())  # all may leave
+                    # may be unawaited
+                    self._sharing.add_done_callback(lambda done: done.cancelled() or done.exception())
                 await asyncio.shield(self._sharing)
                 refusals += all(one.is_leaving or one.is_closed for one in self._shared)
                 continue
@@ -173,7 +175,7 @@ class ConnectionPool:
         return None
 
     async def _share(self, tls: ssl.SSLContext) -> None:
-        from kubeclient.streams import SharedConnection  # commands start sooner without it
+        from kubeclient.streams import SharedConnection  # lazy, for faster CLI startup
 
         most = self._shared[0].most_streams if self._shared else _USUAL_STREAMS
         made = await self._connect(partial(SharedConnection, self.lost, IDLE_SECONDS, most), tls)
@@ -191,12 +193,12 @@ class ConnectionPool:
                     make, self._host, self._port, ssl=tls, server_hostname=self._tls_name
                 )
         except TimeoutError:
-            raise httpx.ConnectTimeout(f"{self._host}:{self._port} does not answer") from None
+            raise httpx.ConnectTimeout(f"connection to {self._host}:{self._port} timed out") from None
         except OSError as error:  # includes ssl.SSLError
             raise httpx.ConnectError(str(error)) from error
         finally:
             self._connecting.discard(limit)
-        if self._closed:  # Meanwhile this server was left. Nothing was sent, so the request may go to the next one.
+        if self._closed:  # The client has failed over. Nothing was sent, so the request can be retried.
             made.close()
             raise httpx.ConnectError(f"the connection to {self._host}:{self._port} is not needed any more")
         self._all.add(made)
@@ -242,7 +244,7 @@ class _Reply:
         self._connection: HttpConnection | None = connection
 
     def header(self, name: str) -> list[str]:
-        assert self._connection is not None, "the answer is closed"
+        assert self._connection is not None, "the response is closed"
         wanted = name.lower().encode()
         return [value.decode("latin-1") for found, value in self._connection.headers if found == wanted]
 

@@ -116,8 +116,9 @@ class DiscoveryCache:
         self._known: dict[tuple[str, str], list[Resource]] = {}
 
     async def find(self, group: str, kind: str, anew: bool = False) -> list[Resource]:
-        """Returns the resources of a group and kind, usually one. `anew` refreshes the cache. Raises LookupError or the
-        client's errors.
+        """Returns the resources of a group and kind, usually one.
+
+        `refresh` reloads the cache. Raises LookupError or the client's errors.
         """
         if anew or (group, kind) not in self._known:
             self._known = {}

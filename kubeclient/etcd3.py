@@ -1,7 +1,7 @@
 """An asyncio client for etcd's v3 API, and for other servers that implement it.
 
     client = EtcdClient(["https://127.0.0.1:2379"], tls)
-    revision = await client.swap(key, value, expected=0)
+    revision = await client.compare_and_swap(key, value, expected=0)
 
 Errors are `component_base.rpc.RpcError` with etcd's own text. If an endpoint cannot be reached, calls go to the next
 one; a write is repeated only if no member can have begun it.
@@ -30,13 +30,13 @@ _LEASE = _SERVICES["Lease"]
 _MAINTENANCE = _SERVICES["Maintenance"]
 _CLUSTER = _SERVICES["Cluster"]
 
-#: A store with a single member may be starting again: calls are repeated for the first number of seconds, with pauses
-#: of the second. etcd's own client does so for reads, for 2.5 s or more.
+#: A single-member datastore may be restarting, so calls are retried for this long and at this interval. etcd's own
+#: client does so for reads, for 2.5 s or more.
 _START_SECONDS, _PAUSE_SECONDS = 5.0, 0.025
 
 _BY_MOD_REVISION = rpc_pb2.Compare(target=rpc_pb2.Compare.MOD).SerializeToString()
 
-#: A request that reads no key: only the header of the answer is needed.
+#: A request that reads no key: only the response header is needed.
 _NOTHING = rpc_pb2.RangeRequest(key=b"\0", count_only=True)
 
 T = TypeVar("T")
@@ -135,11 +135,11 @@ class EtcdClient:
     def watch(
         self, key: bytes, range_end: bytes = b"", start_revision: int = 0
     ) -> AsyncGenerator[list[KeyValue], None]:
-        """Yields changes from `start_revision` on (0: from now on), for ever and in order; those of one revision come
-        together. It reconnects without missing any.
+        """Yields changes in order from `start_revision` (0: from now), those of one revision together.
 
-        It only ends with an `RpcError`: OUT_OF_RANGE if the store was compacted or set back, so the caller must list
-        again; another if the server refuses it. Close the iterator (or cancel its reader) to end the watch.
+        Reconnects without missing events. Raises RpcError: OUT_OF_RANGE if the datastore was compacted or rolled back,
+        so the caller must relist; another code if the server rejects the watch. Close the iterator or cancel its reader
+        to stop.
         """
         watch = Watch(self._endpoints, self._clock, key, range_end, start_revision)
         self._watches.add(watch)
@@ -240,7 +240,7 @@ class EtcdClient:
         )
 
     async def _attempt(self, call: Callable[[Http2Channel], Awaitable[T]], repeatable: bool) -> T:
-        """Tries as often as there are endpoints, or a single one for `_START_SECONDS`."""
+        """Tries once per endpoint, or retries a single endpoint for `_RESTART_WAIT_SECONDS`."""
         left = len(self._endpoints.all)
         until = self._clock.monotonic() + _START_SECONDS if left == 1 else 0.0
         while True:
@@ -256,7 +256,7 @@ class EtcdClient:
                 await self._clock.sleep(_PAUSE_SECONDS)
 
     def _moves_on(self, error: RpcError, channel: Http2Channel, repeatable: bool) -> bool:
-        """Leaves a member that does not work; returns whether the call may be repeated at another one."""
+        """Starts a failover if the member is unavailable. Returns whether the call may be retried."""
         if error.code not in (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED):
             return False
         is_stuck = error.code is Code.DEADLINE_EXCEEDED

@@ -24,15 +24,15 @@ _MAINTENANCE = rpc_pb2.DESCRIPTOR.services_by_name["Maintenance"]
 GONE_SECONDS = 1.0
 #: How long a search may take. Calls wait for it.
 SEARCH_SECONDS = 1.0
-#: A member whose calls fail may stay in use if it answers that it has a leader. If calls still fail so many seconds
-#: after the first failure, the client leaves it anyway: earlier ones may have been sent before that failure. After the
-#: second number of seconds the first failure is forgotten.
+#: A member whose calls fail stays in use if it reports a leader, but only for SAME_FAILURE_SECONDS after the first
+#: failure: until then, the failing calls may have been sent before it. The first failure is forgotten after
+#: FAILURE_RESET_SECONDS.
 SAME_FAILURE_SECONDS, FAILURE_RESET_SECONDS = 3.0, 30.0
-#: After a search to which no other member answered, calls wait for no other search for so long: this host is probably
-#: cut off, and clients of the apiserver should go on at another one. A member on this host then refuses them at once.
+#: If no other member responded, calls do not wait for another search for this long. This host is probably partitioned,
+#: so the local member rejects calls at once and the apiserver's clients can fail over.
 ALONE_SECONDS = 3.0
-#: The client returns to the member on this host after the first number of seconds. The time doubles, up to the second
-#: number, with each stay there that was shorter than the second number.
+#: The delay before failing back to the local member. It doubles, up to the maximum, whenever that member fails again
+#: within MAX_FAILBACK_SECONDS.
 FAILBACK_SECONDS, MAX_FAILBACK_SECONDS = 10.0, 600.0
 
 
@@ -44,7 +44,7 @@ def target_of(endpoint: str) -> str:
 
 
 class EtcdEndpoints:
-    """The known etcd endpoints and the active one, `present`. `moved` is called after each switch."""
+    """The known etcd endpoints and the `active` one. `on_switch` is called after each switch."""
 
     def __init__(
         self, endpoints: Sequence[str], tls: ClientTls | None, clock: Clock, moved: Callable[[], None]
@@ -62,7 +62,7 @@ class EtcdEndpoints:
         self.present = self.all[0]
         here = (one for one in self._named if one.rpartition(":")[0] in ("unix", "127.0.0.1", "localhost", "[::1]"))
         self._home = self._named.get(next(here, ""))
-        #: Runs while another member is looked for; see `settled`.
+        #: Set while a failover is in progress; see `active_channel`.
         self.search: asyncio.Task[None] | None = None
         self._alone_until = float("-inf")
         self._return: asyncio.Task[None] | None = None
@@ -80,7 +80,7 @@ class EtcdEndpoints:
 
     async def learn(self, members: Sequence[Sequence[str]]) -> None:
         """Replaces the discovered endpoints with these members' client URLs."""
-        is_single = len(members) == 1 and self.present is self._home  # and needs no second name
+        is_single = len(members) == 1 and self.present is self._home  # no second URL is needed for it
         urls = () if is_single else itertools.chain.from_iterable(members)
         earlier = self._learned
         self._learned = {
@@ -98,7 +98,7 @@ class EtcdEndpoints:
 
     @property
     def is_alone(self) -> bool:
-        """Whether no other member answered lately, or the client is closed, so that it is no use to repeat a call."""
+        """Whether retrying is pointless: no other member responded recently, or the client is closed."""
         return not self.all or self._clock.monotonic() < self._alone_until
 
     async def settled(self) -> Http2Channel:
@@ -110,9 +110,9 @@ class EtcdEndpoints:
         return self.present
 
     def leave(self, failed: Http2Channel, is_stuck: bool = False) -> None:
-        """Starts a search for another member, unless a call that failed earlier has done so.
+        """Starts a search for another member, unless one is in progress.
 
-        `is_stuck`: the member did not answer in time. Then the client leaves it without asking whether it has a leader.
+        With `timed_out`, the failed member is not a candidate, even if it has a leader.
         """
         if failed is not self.present or self.search is not None or len(self.all) < 2:
             return
@@ -122,16 +122,18 @@ class EtcdEndpoints:
         may_stay = now - self._first_failure < SAME_FAILURE_SECONDS
         at = self.all.index(failed)
         others = [*self.all[at + 1 :], *self.all[:at]]
-        self.search = spawn(self._search(failed, others, may_stay, is_stuck), "looking for a member of the store")
+        self.search = spawn(self._search(failed, others, may_stay, is_stuck), "etcd endpoint failover")
 
     async def _search(
         self, failed: Http2Channel, others: Sequence[Http2Channel], may_stay: bool, is_stuck: bool
     ) -> None:
-        """Uses the first member that has a leader; if none has one, the first other that answers; if none of these
-        answers, `failed` if it does; otherwise the next one.
+        """Probes the members and switches to the best one.
+
+        In order of preference: a member with a leader, another member that responds, `failed` if it responds, the next
+        member.
         """
         candidates = others if is_stuck else [failed, *others]
-        asked = {spawn(_has_leader(one), "how a member is"): one for one in candidates}
+        asked = {spawn(_has_leader(one), "etcd member probe"): one for one in candidates}
         waiting, best, rank = set(asked), others[0], _Rank.SILENT
         try:
             while waiting and rank < _Rank.LED:
@@ -160,7 +162,7 @@ class EtcdEndpoints:
         self.present = channel
         self._moved()
         if self._home not in (None, channel) and (self._return is None or self._return.done()):
-            self._return = spawn(self._return_home(), "returning to the member on this host")
+            self._return = spawn(self._return_home(), "failback to the local etcd member")
 
     async def _return_home(self) -> None:
         home = self._home
@@ -189,7 +191,7 @@ def _rank(has_leader: bool | None, has_failed: bool, may_stay: bool) -> _Rank:
 
 
 async def _has_leader(channel: Http2Channel) -> bool | None:
-    """Whether the member has a leader and serves clients, which a learner does not; None if it does not answer."""
+    """Returns whether the member has a leader and is not a learner, or None if it does not respond."""
     try:
         status = await channel.unary(_MAINTENANCE, "Status", rpc_pb2.Empty(), timeout=SEARCH_SECONDS)
     except RpcError:

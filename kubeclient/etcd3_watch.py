@@ -1,7 +1,7 @@
-"""A watch of the store, which goes on at another member when its stream breaks.
+"""An etcd watch that resumes on another member when its stream breaks.
 
-It remembers its last event. A new stream must repeat that one, or the store was set back; the reader gets every event
-once and in order. The reader's own task takes the events from the stream; if it is slow, HTTP/2 makes the store wait.
+A new stream must replay the last event seen; otherwise the datastore was rolled back. The reader gets every event once
+and in order. Its own task reads the stream, so HTTP/2 flow control applies backpressure.
 """
 
 import logging
@@ -73,7 +73,7 @@ class Watch:
         self._stream: RequestStream | None = None
 
     async def changes(self, newest: Callable[[], Awaitable[int]]) -> AsyncGenerator[list[KeyValue], None]:
-        """See `EtcdClient.watch`. `newest` reads the store's revision, linearizably."""
+        """See `EtcdClient.watch`. `current_revision` does a linearizable read of the datastore's revision."""
         failures, seen = 0, self._needs - 1
         last: KeyValue | None = None
         while self._endpoints.all:
@@ -122,7 +122,7 @@ class Watch:
         wanted.key, wanted.range_end = self._key, self._range_end
         wanted.start_revision, wanted.fragment = self._needs, True
         stream.send(request.SerializeToString())
-        self.move()  # the client may have moved while it was connecting
+        self.move()  # the client may have failed over while connecting
 
     def _note(self, response: rpc_pb2.WatchResponse) -> None:
         """Takes a response without events. Raises RpcError if the store has ended the watch."""

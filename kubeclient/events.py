@@ -35,7 +35,7 @@ BURST = 25
 REFILL_SECONDS = 300.0
 SIMILAR_LIMIT = 10
 SIMILAR_SECONDS = 600.0
-#: How often to look for what can be forgotten, as long as there is something, and otherwise.
+#: The cache cleanup interval while there are entries, and while idle.
 FORGET_SECONDS, REST_SECONDS = 60.0, 300.0
 MAX_MESSAGE = 1024
 COMBINED = "(combined from similar events): "
@@ -61,7 +61,7 @@ class _Similar:
 class EventCorrelator:
     """Decides whether an event is created, counted or dropped. Pure; `now` is wall time.
 
-    Call `forget` from time to time: what was remembered of objects that are gone would stay for ever.
+    Call `prune` periodically to drop the cache entries of deleted objects.
     """
 
     def __init__(self, component: str, host: str) -> None:
@@ -109,7 +109,7 @@ class EventCorrelator:
         while self._similar and now - next(iter(self._similar.values())).last > SIMILAR_SECONDS:
             self._similar.popitem(last=False)
         if self._seen and now - self._told_at >= FORGET_SECONDS:
-            # Thousands of small objects, made between others, would keep megabytes around them from being returned.
+            # Thousands of small objects would fragment the heap and pin megabytes.
             self._packed = msgspec.msgpack.encode(self._seen)
             self._seen = OrderedDict()
         return self._buckets.forget(now) or bool(self._similar or self._seen)
@@ -153,7 +153,7 @@ class EventRecorder:
             self._queue.put_nowait((body, seen))
         except asyncio.QueueFull:
             about = body["involvedObject"].get("name")
-            log.warning("event %s of %s is dropped: %d wait to be written", body["reason"], about, MAX_QUEUED)
+            log.warning("dropping event %s of %s: queue is full (%d)", body["reason"], about, MAX_QUEUED)
 
     async def run(self) -> None:
         """Writes queued Events until cancelled; run it as a background task."""
@@ -168,7 +168,7 @@ class EventRecorder:
             seconds = FORGET_SECONDS if self._correlator.forget(self._clock.now()) else REST_SECONDS
 
     async def _write_all(self) -> None:
-        """Events about one object are written in their order, others side by side."""
+        """Writes events concurrently, but those about the same object in order."""
         held: tuple[Obj, ObservedEvent] | None = None
         while True:
             event, held = held or await self._queue.get(), None
@@ -187,7 +187,7 @@ class EventRecorder:
                 await self._write(body, seen)
                 return
             except StatusError as error:
-                log.debug("event %s is not accepted: %s", body["reason"], error)
+                log.debug("event %s was rejected: %s", body["reason"], error)
                 return
             except failures() as error:
                 log.debug("event %s, try %d: %s", body["reason"], attempt, error)
@@ -207,7 +207,7 @@ class EventRecorder:
         except StatusError as error:
             if error.reason != "AlreadyExists":
                 raise
-            # An earlier try has arrived; only its answer was lost.
+            # An earlier attempt succeeded, but its response was lost.
             await self._client.patch(f"{collection}/{seen.name}", self._change(body), STRATEGIC)
         seen.stored = True
 

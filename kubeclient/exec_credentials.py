@@ -40,10 +40,10 @@ def run_exec_plugin(plugin: Obj, cluster: Obj) -> Obj:
     """Runs an exec credential plugin and returns the credentials as KubeConfig fields. Raises KubeConfigError."""
     command, version = str(plugin.get("command") or ""), str(plugin.get("apiVersion") or "")
     if version not in (f"{GROUP}/v1", f"{GROUP}/v1beta1"):
-        raise KubeConfigError(f"the user's program {command} has apiVersion {version!r}; use {GROUP}/v1")
+        raise KubeConfigError(f"exec plugin {command} has apiVersion {version!r}; use {GROUP}/v1")
     mode, has_terminal = plugin.get("interactiveMode") or "IfAvailable", sys.stdin.isatty()
     if mode == "Always" and not has_terminal:
-        raise KubeConfigError(f"{command} wants to ask for your credentials: run this in a terminal")
+        raise KubeConfigError(f"exec plugin {command} requires interactive input: run this in a terminal")
     is_interactive = has_terminal and mode != "Never"
     spec: Obj = {"interactive": is_interactive}
     if plugin.get("provideClusterInfo"):
@@ -66,16 +66,16 @@ def run_exec_plugin(plugin: Obj, cluster: Obj) -> Obj:
         raise KubeConfigError(f"{command} gave no credentials: {error}") from None
     except OSError as error:
         hint = f"\n{plugin['installHint'].strip()}" if plugin.get("installHint") else ""
-        raise KubeConfigError(f"{command}, which has your credentials, cannot run: {error.strerror}{hint}") from None
+        raise KubeConfigError(f"cannot run exec credential plugin {command}: {error.strerror}{hint}") from None
     except subprocess.CalledProcessError as error:
-        raise KubeConfigError(f"{command} gave no credentials: it ended with {error.returncode}") from None
+        raise KubeConfigError(f"{command} gave no credentials: it exited with code {error.returncode}") from None
     except msgspec.DecodeError:
         raise KubeConfigError(f"{command} gave no credentials: it did not write an ExecCredential") from None
     found = credential.status
     if credential.apiVersion != version or bool(found.clientCertificateData) != bool(found.clientKeyData):
-        raise KubeConfigError(f"{command} must answer with apiVersion {version}, and a key with its certificate")
+        raise KubeConfigError(f"{command} must return apiVersion {version}, and a key with its certificate")
     if not found.token and not found.clientKeyData:
-        raise KubeConfigError(f"{command} answered without credentials")
+        raise KubeConfigError(f"{command} returned no credentials")
     return {
         "token": found.token or None,
         "client_certificate": found.clientCertificateData.encode() or None,
@@ -92,7 +92,7 @@ class ExecAuthClient(RestClient):
 
     async def fresh(self, refused: KubeConfig | None = None) -> KubeConfig:
         """Returns the configuration, first refreshing credentials that expired or were rejected."""
-        async with self._asking:  # the program may have questions to the user
+        async with self._asking:  # the plugin may prompt the user
             config = self.config
             if config.login and (config is refused or self._clock.now() > config.expires):
                 await self.use(replace(config, **await asyncio.to_thread(config.login)))

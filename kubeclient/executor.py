@@ -1,8 +1,8 @@
-"""Executes plans, and remembers their writes, so that the next plan for a key waits until the caches show them.
+"""Executes reconcile plans and tracks their writes, so that a key's next reconcile waits until the caches show them.
 
-resourceVersions of one store increase with every write, so comparing numbers tells whether the cache has seen a write
-(KEP-5504). It has seen a deletion when the object is gone or marked as deleted. A creation whose answer was lost may
-have happened, too: if the server chooses the name, a second attempt would make a second object.
+resourceVersions increase with every write, so comparing them tells whether a cache has seen a write (KEP-5504). It has
+seen a deletion when the object is gone or terminating. A create whose response was lost may have succeeded: with
+generateName, a retry would create a duplicate.
 """
 
 import asyncio
@@ -29,9 +29,9 @@ T = TypeVar("T")
 
 #: How long a plan waits for a cache to show a write; then it continues, as upstream's expectations do.
 EXPECTATIONS_TIMEOUT_SECONDS = 30.0
-#: How long a creation without an answer may still be on its way into the store; upstream's Jobs wait as long.
+#: How long a create without a response may still be in flight; upstream's Jobs wait as long.
 UNCONFIRMED_CREATE_SECONDS = 1.0
-#: How many actions run side by side: of one batch, and of all plans. Each needs a connection.
+#: The maximum number of concurrent actions, per batch and over all plans. Each needs a connection.
 MAX_SLICE, MAX_ACTIONS = 32, 160
 
 
@@ -43,11 +43,11 @@ class PlanExecutor:
         self._clock = clock
         self._places = asyncio.Semaphore(MAX_ACTIONS)
         self._unseen: dict[Hashable, list[tuple[Informer[Any], Callable[[], bool]]]] = {}
-        #: By key: when to ask what has become of creations without an answer, and where to list their objects.
+        #: By key: when to check creates whose response was lost, and the (path, label selector) pairs to list.
         self._doubts: dict[Hashable, tuple[float, set[tuple[str, str]]]] = {}
 
     def too_early(self, key: Hashable) -> float:
-        """Returns the seconds to wait before `caught_up` can tell whether a create with a lost response succeeded."""
+        """Returns the seconds until `wait_for_caches` can tell whether a create with a lost response succeeded."""
         return max(self._doubts[key][0] - self._clock.monotonic(), 0.0) if key in self._doubts else 0.0
 
     async def caught_up(self, key: Hashable) -> None:
@@ -56,7 +56,7 @@ class PlanExecutor:
         """
         if key in self._doubts:
             for path, labels in self._doubts[key][1]:
-                with tolerate(400, 403, 404):  # asking again would hold up this key for ever
+                with tolerate(400, 403, 404):  # retrying would block this key forever
                     listed = await self._client.get_bytes(path, {"labelSelector": labels}, METADATA_LIST)
                     for one in msgspec.json.decode(listed)["items"] or ():
                         self._expect_version(key, path, one)
@@ -67,15 +67,15 @@ class PlanExecutor:
         everything = asyncio.gather(*(informer.wait_for(seen) for informer, seen in waits))
         await first_of(everything, self._clock.sleep(EXPECTATIONS_TIMEOUT_SECONDS))
         if behind := [informer.path for informer, seen in waits if not seen()]:
-            log.warning("the caches of %s do not show what was written for %s", behind, key)
+            log.warning("timed out waiting for informer caches %s to observe the writes of %s", behind, key)
 
     async def execute(self, key: Hashable, plan: Plan) -> None:
         """Sends the API writes of a reconcile plan.
 
-        Raises the first StatusError; for objects in `plan.apart`, only after the others were tried. Completed writes
+        Raises the first StatusError; for objects in `plan.independent`, after the others were tried. Completed writes
         stay, and the next reconcile waits until the caches show them.
         """
-        # Not every key comes again. Each plan adds at most one, so looking at two is enough.
+        # Prune keys that are never reconciled again. Each plan adds at most one, so checking two is enough.
         for other in list(islice(self._unseen, 2)):
             waits = self._unseen.pop(other)
             if not all(seen() for _, seen in waits):
@@ -97,7 +97,7 @@ class PlanExecutor:
 
     async def _in_order(self, key: Hashable, batches: Batches) -> None:
         for batch in batches:
-            # Quotas only refuse creations. For other actions, the first one shows whether they are allowed.
+            # Quotas only deny creations. For other actions, the first one shows whether they are allowed.
             creates = any(isinstance(action, Create) for action in batch)
             for part in _slow_start_batches(batch) if creates else (batch[:1], batch[1:]):
                 await for_each(part, partial(self._act, key), MAX_SLICE)
@@ -186,7 +186,7 @@ class PlanExecutor:
 
 
 def _slow_start_batches(items: Sequence[T]) -> Iterator[Sequence[T]]:
-    """The first one alone, then twice as many each time, so that a quota that refuses gets few requests."""
+    """Yields batches of 1, 2, 4, ... items, so that few requests fail on an exceeded quota."""
     size, start = 1, 0
     while start < len(items):
         yield items[start : start + size]
@@ -194,5 +194,5 @@ def _slow_start_batches(items: Sequence[T]) -> Iterator[Sequence[T]]:
 
 
 def is_namespace_terminating(error: StatusError) -> bool:
-    """Whether the request was refused because the namespace is being deleted."""
+    """Whether the request was denied because the namespace is being deleted."""
     return any(cause.get("reason") == "NamespaceTerminating" for cause in error.causes)

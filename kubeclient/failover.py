@@ -1,16 +1,15 @@
-"""Several apiservers of one cluster: requests go to one of them until it fails, then to the next.
+"""Client-side failover between the apiservers of one cluster.
 
-A file named `apiservers` beside a kubeconfig lists the others, one URL in each line. It is read when a connection is
-made or lost. So kube_proxy, which updates it on our nodes, need not notify the services, and there is no cost while
-nothing fails.
+A file named `apiservers` next to the kubeconfig lists the other servers, one URL per line. It is read when a connection
+is opened or lost, so kube-proxy, which updates it, need not notify anybody, and it costs nothing while all is well.
 
-A server that does not answer may be lost, busy, cut off from the others, or without its store. A short time-out would
-punish a busy one. So the client first opens a new connection, which the kernel of a busy host accepts at once. If the
-host does not accept it, but another server's host does, the server is lost. Otherwise the client asks the server
-whether it is ready. It changes to another server only if that one is ready and this one does not say so.
+An unresponsive server may be down, busy, partitioned, or without its datastore. A short timeout would penalize a busy
+one. So the client first tries a TCP connect, which the kernel of a busy host accepts at once. If only another server's
+host accepts, the server is down. Otherwise the client checks /readyz, and fails over only if another server is ready
+and this one is not.
 
-When all nodes connect at once, attempts time out at every server. Clients that gave up their connections for it would
-keep the crowd as large for ever. So a server that answers after such a time-out is not left for being slow.
+When all nodes connect at once, attempts time out at every server, and dropping connections would prolong the overload.
+So a server that responds after such a timeout counts as overloaded, and is not abandoned for being slow.
 """
 
 import asyncio
@@ -25,31 +24,30 @@ from kubeclient.connection_pool import CONNECT_SECONDS, ConnectionPool, Streamed
 #: How long the first attempt at one of several servers may take. If all of them were so slow, this host is probably
 #: busy, and the next attempts get twice the time, up to CONNECT_SECONDS.
 INITIAL_CONNECT_SECONDS = 2.0
-#: After this much silence, or an answer 500, 503 or 504, the client checks whether the server works.
+#: After this much silence, or a 500, 503 or 504 response, the client probes the server.
 PROBE_AFTER_SECONDS = 0.5
-#: If the doubted server's host accepts a connection within this time, the client does not knock at the others.
+#: If the suspect's host accepts a connection within this time, the others are not probed.
 ALONE_SECONDS = 0.1
-#: After another host has accepted a connection, the doubted one has this long to do so before it counts as lost.
+#: After another host has accepted a connection, the suspect has this long to do so before it counts as down.
 LOST_SECONDS = 0.3
-#: If the server's host accepts connections, it is probably busy: it gets this much time before it is asked.
+#: A server whose host accepts connections is probably busy, so the /readyz check is delayed by this.
 READYZ_DELAY_SECONDS = 0.5
-#: While requests have no answer, the client repeats the check after this time.
+#: The probe interval while requests are overdue.
 REPROBE_SECONDS = 1.0
-#: If the doubted server has not said after this time that it is ready, the others are asked, too. A server that has
-#: answered 500, 503 or 504 is not only busy, and gets the second number of seconds.
+#: How long the suspect has to report ready before the others are checked: normally, and after a 500, 503 or 504.
 READY_SECONDS, UNWELL_READY_SECONDS = 1.0, 0.4
-#: When the others were asked, the doubted server gets this much more time.
+#: Extra time for the suspect after the others were checked.
 GRACE_SECONDS = 0.2
-#: The longest wait for an answer: the server itself waits two seconds for its store.
+#: The /readyz timeout. The server itself waits two seconds for its datastore.
 READYZ_TIMEOUT_SECONDS = 4.0
-#: A server that was ready is not asked again for the first number of seconds, or for the second one if it has answered
-#: 500, 503 or 504 since: busy servers get few of these questions.
+#: How long a successful /readyz check is cached, to spare busy servers: normally, and after a 500, 503 or 504.
 TRUST_SECONDS, UNWELL_TRUST_SECONDS = 10.0, 1.0
-#: If no server is ready, all are asked again after these pauses. Then the next doubt begins anew.
+#: The delays between /readyz rounds while no server is ready. The next probe starts over.
 PAUSES = (0.2, 0.5, 1.0, 2.0, 4.0)
-#: A server is crowded for so long after its answer, if that came as soon after a time-out. Leases come more often.
+#: A server that responds within this time of a connect timeout counts as overloaded for this long. Leases are renewed
+#: more often.
 OVERLOADED_SECONDS = 25.0
-#: One that has taken no new connection for so long is not crowded, but closed to them.
+#: A server that has accepted no connection for this long no longer counts as merely overloaded.
 CLOSED_SECONDS = 120.0
 UNHEALTHY_CODES = frozenset((500, 503, 504))
 MAX_BYTES = 64 * 1024
@@ -66,7 +64,7 @@ def read_server_urls(path: Path) -> list[str]:
 
 
 class _Request:
-    """A request that has no answer yet; `server` got it."""
+    """A request in flight to `server`."""
 
     __slots__ = ("server",)
 
@@ -85,9 +83,9 @@ class FailoverRoundTripper:
         others: Callable[[], Sequence[str]],
         reach: Callable[[str, Callable[[], float]], ConnectionPool],
     ) -> None:
-        """`others` is asked after each failure and for each new connection.
+        """`list_servers` returns the other servers. It is called after each failure and for each new connection.
 
-        `reach` makes the connections to one server; its second argument says how long the next attempt may take.
+        `create_pool` takes a server URL and a function that returns the connect timeout.
         """
         self._first, self._others, self._reach = first, others, reach
         self._reached: dict[str, ConnectionPool] = {}
@@ -96,12 +94,12 @@ class FailoverRoundTripper:
         self._silent: Deadlines[_Request] = Deadlines(PROBE_AFTER_SECONDS, self._be_late)
         self._late: set[_Request] = set()
         self._question: asyncio.Task[None] | None = None
-        #: The server that has last said that it is ready, and when.
+        #: The server that last reported ready, and when.
         self._ready = ("", 0.0)
-        #: Set after an answer 500, 503 or 504 that was not looked into yet.
+        #: Set after a 500, 503 or 504 response until the server has been probed.
         self._unwell = asyncio.Event()
         self._is_closed = False
-        #: When a connection to each server has last timed out, and until when it counts as crowded.
+        #: By server: the time of the last connect timeout, and until when it counts as overloaded.
         self._timed_out: dict[str, float] = {}
         self._crowded: dict[str, float] = {}
 
@@ -151,9 +149,7 @@ class FailoverRoundTripper:
                 self._late.discard(request)
 
     def _may_repeat(self, server: str, failed: list[str]) -> bool:
-        """Notes that the server has failed this request. Returns whether another one can be tried, and then makes sure
-        that the present server is one that has not failed it.
-        """
+        """Adds `server` to `failed` and makes sure that an untried server is active. Returns False if none is left."""
         failed.append(server)
         untried = [one for one in self._from(server) if one not in failed and not self._is_closed]
         if untried and self._present in failed:
@@ -170,7 +166,7 @@ class FailoverRoundTripper:
             await connections.close()
 
     def _must_wait(self) -> bool:
-        """Whether the present server is crowded, or the only one."""
+        """Returns whether the active server is overloaded, or the only one."""
         is_crowded = asyncio.get_running_loop().time() < self._crowded.get(self._present, 0.0)
         return is_crowded or self._from(self._present) == [self._present]
 
@@ -188,7 +184,7 @@ class FailoverRoundTripper:
         if (connections := self._reached.pop(server, None)) is not None:
             await connections.close()
 
-    # -- Doubts
+    # -- Health probes
 
     def _be_late(self, request: _Request) -> None:
         self._late.add(request)
@@ -197,15 +193,15 @@ class FailoverRoundTripper:
     def _doubt(self, server: str) -> None:
         is_asked = self._question is not None and not self._question.done()
         if server == self._present and not is_asked and self._from(server) != [server]:
-            from component_base.tasks import spawn  # only services need it, and commands start sooner
+            from component_base.tasks import spawn  # lazy, for faster CLI startup
 
-            self._question = spawn(self._examine(server), f"what is wrong with {server}")
+            self._question = spawn(self._examine(server), f"health probe of {server}")
 
     async def _examine(self, suspect: str) -> None:
-        """Checks the doubted server until the client has changed to another one, or all requests were answered."""
+        """Probes the suspect server until the client has failed over or no request is overdue."""
         while True:
             if self._must_wait():
-                pass  # questions would add to the crowd
+                pass  # probes would add to the overload
             elif other := await self._found_beside(suspect):
                 await self._change(suspect, other)
             elif not self._is_trusted(suspect):
@@ -259,7 +255,7 @@ class FailoverRoundTripper:
                 knock.cancel()
 
     async def _knock(self, server: str) -> bool | None:
-        """Whether the server accepts connections; None if its host does not answer."""
+        """Whether the server accepts connections; None if its host does not respond."""
         try:
             await self._reach(server, lambda: CONNECT_SECONDS).knock()
         except ConnectionRefusedError:
@@ -269,10 +265,10 @@ class FailoverRoundTripper:
         return True
 
     async def _leave_unready(self, suspect: str) -> None:
-        """Changes to another server if `suspect` is not ready and the other one is.
+        """Fails over if `suspect` is not ready and another server is.
 
-        While the store elects a leader, no server is ready, and afterwards all are at once: the client should not move
-        then. So it goes on asking `suspect` while it asks the others.
+        During a datastore leader election no server is ready, and then all are at once. To avoid a needless failover,
+        `suspect` is probed concurrently with the others.
         """
         ready_probe = asyncio.ensure_future(self._is_ready(suspect, READYZ_TIMEOUT_SECONDS))
         limit = UNWELL_READY_SECONDS if self._unwell.is_set() else READY_SECONDS
@@ -317,7 +313,7 @@ async def _agrees(question: asyncio.Future[bool], seconds: float) -> bool:
 
 
 async def _happens(event: asyncio.Event, seconds: float) -> bool:
-    """Waits so long for the event; returns whether it has happened."""
+    """Waits up to `timeout` seconds for the event, and returns whether it is set."""
     with suppress(TimeoutError):
         async with asyncio.timeout(seconds):
             await event.wait()

@@ -1,13 +1,13 @@
-"""A local copy of one resource collection as typed views, kept up to date by list and watch.
+"""An informer: a cache of one resource collection as typed views, kept current by list and watch.
 
-It promises the same as client-go's SharedInformer: each object passes through its states in order, and the copy becomes
-current as long as the apiserver answers. There is no promise about the order of changes to different objects. Handlers
-run on the event loop's thread, one change at a time. They must be quick, and must not modify the objects they get.
-`synced` is set when the copy is complete for the first time.
+It gives the guarantees of client-go's SharedInformer: each object's states are seen in order, and the cache is
+eventually consistent while the apiserver responds. Changes to different objects have no guaranteed order. Handlers run
+on the event loop, one change at a time; they must be quick and must not modify the objects. `synced` is set after the
+initial list.
 
-One object never stops the others. If a handler raises an error, it gets this object again later, with the last state
-that it took as the old one. An object that does not fit the view is left out, and an index lacks objects for which its
-function raises an error. `component_base/error_isolation.py` tells how this is shown.
+One object never blocks the others. If a handler raises, the object is redelivered later, with the last state that it
+handled as the old one. An object that cannot be decoded is skipped, and an index omits objects for which its function
+raises. See `component_base/error_isolation.py` for how such errors are reported.
 """
 
 import asyncio
@@ -33,7 +33,8 @@ V = TypeVar("V")
 #: (old, new): old is None for a new object, new is None for a deleted one.
 Handler = Callable[[V | None, V | None], None]
 Index = Callable[[V], Iterable[str]]
-#: The labels that an object's selector demands; None if it selects nothing. The same for all who ask one informer.
+#: Returns the labels that an object's selector requires, or None if it selects nothing. All users of one informer must
+#: pass the same function.
 ExactLabels = Callable[[Any], Mapping[str, str] | None]
 
 #: The query of a watch that begins with the present objects; the first bookmark follows them.
@@ -43,9 +44,9 @@ METADATA_LIST = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v
 _NAMESPACE, _LABELS, _SELECTOR = "namespace", "labels", "selector"
 FIRST_DELAY = 0.5
 MAX_DELAY = 30.0
-#: Other tasks get a turn after so many objects of a list: all pods of a large cluster take longer than a Lease lasts.
+#: Yield to the event loop after this many list items: processing all pods of a large cluster outlasts a Lease.
 SLICE = 200
-#: The longest pause before handlers get the objects again that they failed to take.
+#: The maximum backoff before a failed handler call is retried.
 MAX_RETRY_DELAY = 300.0
 
 
@@ -75,7 +76,7 @@ class WatchExpiredError(Exception):
 class ListerWatcher(Protocol):
     """What an informer needs of a client. `RestClient` has it."""
 
-    #: Set while the server answers.
+    #: Set while the server is reachable.
     answers: asyncio.Event
     #: A watch can begin with the present objects, which saves the list before it (KEP-3157).
     streams_lists: bool
@@ -104,15 +105,16 @@ class Informer(Generic[V]):
     ) -> None:
         """`path` names the collection (`/api/v1/pods`); `params` may contain selectors.
 
-        With `metadata_only` the apiserver sends PartialObjectMetadata, whatever the kind. With `last_words`, handlers
-        get the last state of a deleted object as an update before they get its deletion. Changes may come up to
-        `rest_seconds` late. With a `recorder`, objects in trouble get an event.
+        With `metadata_only` the apiserver sends PartialObjectMetadata. With `deliver_final_state`, handlers get the
+        final state of a deleted object as an update before its deletion. Changes may be delayed by up to
+        `batch_seconds`. With a `recorder`, objects that cause an unexpected error get an Event.
         """
         self.path = path
         self.synced = asyncio.Event()
         #: The newest resourceVersion seen, in an object or a bookmark.
         self.revision = 0
-        #: The copy's revision: the next list, maybe from another apiserver, must not be older. Empty: read the store.
+        #: The cache's resourceVersion: the next list, maybe from another apiserver, must not be older. If empty, the
+        #: next list is a consistent read.
         self._since = "0"
         self._client = client
         self._clock = clock
@@ -127,7 +129,7 @@ class Informer(Generic[V]):
         self._handlers: list[Handler[V]] = []
         self._recorder = recorder
         self._troubles = ErrorIsolator(f"watching {path}", self.complain)
-        #: For each key and handler (by its place) whose last call failed: the state before it, None for a new object.
+        #: By (key, handler index), for failed handler calls: the last state handled, or None for a new object.
         self._behind: dict[tuple[str, int], V | None] = {}
         #: By the key that they wait for, None for all.
         self._waiters: dict[str | None, dict[asyncio.Future[None], Callable[[], bool]]] = {}
@@ -175,11 +177,12 @@ class Informer(Generic[V]):
     def selecting(
         self, namespace: str, labels: Mapping[str, str], exact: ExactLabels = lambda one: one.spec.selector or None
     ) -> list[V]:
-        """Returns the objects in a namespace whose selector matches `labels`. `exact` extracts an object's required
-        labels; by default a Service's selector.
+        """Returns the objects in a namespace whose selector matches `labels`.
+
+        `required_labels` extracts an object's selector; by default a Service's.
         """
 
-        def place(one: Any) -> list[str]:  # such a pod has every label of the selector, so any one will do to find it
+        def place(one: Any) -> list[str]:  # a match has all required labels, so indexing one is enough
             own, home = exact(one), one.metadata.namespace
             return [] if own is None else _pairs(home, own)[-1:] or [home]
 
@@ -210,8 +213,10 @@ class Informer(Generic[V]):
     def add_key_handler(
         self, callback: Callable[[str], None], keys: Index[V] | None = None, shown: Callable[[V], Any] | None = None
     ) -> None:
-        """Calls `callback` with the key of every added, changed or deleted object, which is all that most controllers
-        need; or with the `keys` that belong to its old and its new state. Only what `shown` returns counts as a change.
+        """Calls `callback` with the key of every added, updated or deleted object.
+
+        With `keys`, it gets the keys derived from the old and new state instead. With `change_key`, an update is
+        ignored unless that function's result changes.
         """
         if keys is None:
             self.key_handlers.append(callback)
@@ -243,8 +248,9 @@ class Informer(Generic[V]):
                     del self._waiters[key]
 
     def complain(self, key: str) -> None:
-        """Records an event that this service could not work on an object; the log says why, as its errors may quote
-        Secrets. Does nothing for unknown objects and kinds.
+        """Records an UnexpectedError Event on a cached object. Does nothing for unknown objects and kinds.
+
+        The error itself is only logged, since it may quote Secrets.
         """
         from kinds import resources  # every kind's rules, rarely needed
 
@@ -254,7 +260,7 @@ class Informer(Generic[V]):
         info = resources.find(group, version, plural)
         if self._recorder is not None and value is not None and info is not None:
             reference = reference_to(info.api_version, info.kind, value.metadata)
-            self._recorder.event(reference, "Warning", "UnexpectedError", "cannot be worked on, the log says why")
+            self._recorder.event(reference, "Warning", "UnexpectedError", "processing failed; see the component's log")
 
     # -- The loop
 
@@ -279,15 +285,15 @@ class Informer(Generic[V]):
             except WatchExpiredError:
                 self._since = ""
                 continue
-            except Exception as error:  # a service cannot do without its copy, so nothing ends this loop
+            except Exception as error:  # a component cannot work without its cache, so always retry
                 level = logging.INFO if isinstance(error, httpx.TransportError) else logging.WARNING
                 expected = isinstance(error, StatusError | httpx.HTTPError | OSError | msgspec.DecodeError)
                 reason = str(error) or type(error).__name__
                 log.log(
-                    level, "watching %s broke, again in %.1f s: %s", self.path, delay, reason, exc_info=not expected
+                    level, "failed to watch %s, retry in %.1f s: %s", self.path, delay, reason, exc_info=not expected
                 )
-                # After a long time without a connection, any request that is answered ends the pause: a node that was
-                # cut off must learn soon which pods it may no longer run.
+                # After a long outage, any successful request ends the backoff: a partitioned node must soon learn which
+                # pods it may no longer run.
                 if getattr(error, "code", 0) == 404 and not self.synced.is_set() and await self._is_switched_off():
                     log.warning("the apiserver does not serve %s, so there are no such objects here", self.path)
                     self.synced.set()
@@ -322,7 +328,10 @@ class Informer(Generic[V]):
             return False
 
     async def _take_list(self, resumes: bool) -> None:
-        """If the watch `resumes`, only asks whether the server has the copy's revision: a watch would wait for it."""
+        """Replaces the cache with a fresh list.
+
+        With `check_only`, only verifies that the server has the cache's resourceVersion, which a watch would wait for.
+        """
         params = {**self._params, "resourceVersion": self._since} if self._since else self._params
         if resumes:
             params |= {"resourceVersionMatch": "NotOlderThan", "limit": "1"}
@@ -330,18 +339,18 @@ class Informer(Generic[V]):
             response = _list(await self._client.get_bytes(self.path, params, self._list_type))
         except StatusError as error:
             if any(cause.get("reason") == "ResourceVersionTooLarge" for cause in error.causes):
-                # the store was restored from a backup and is now older than the copy
+                # The datastore was restored from a backup and is now older than the cache.
                 raise WatchExpiredError from error
             raise
         if resumes:
             return
         present, changed = set(), []
-        # Copies, or a view with a raw field, such as a template, would keep the whole answer alive.
+        # Copy each item, or a view with a raw field, such as a template, would keep the whole response alive.
         for number, raw in enumerate(map(bytes, response.items or ()), 1):
             present.add(key := _key(_head(raw).metadata if self.synced.is_set() else self._put(raw)))
             if self.synced.is_set() and not self._has(key, raw):
                 changed.append(raw)
-            if number % SLICE == 0 and "fieldSelector" not in params:  # a kubelet admits each pod by all others
+            if number % SLICE == 0 and "fieldSelector" not in params:  # kubelet admission needs all pods at once
                 await asyncio.sleep(0)
         for raw in changed:  # in one step: readers would act on a mixture of two states
             self._put(raw)
@@ -383,7 +392,7 @@ class Informer(Generic[V]):
         return meta.resourceVersion
 
     def _has(self, key: str, raw: Any) -> bool:
-        """Whether the copy has just this state. Only views with a resourceVersion can tell."""
+        """Returns whether exactly this state is cached. Always False for views without a resourceVersion."""
         with suppress(Exception):  # `_put` reports what does not fit the view
             old: Any = self._objects[key]
             return bool(old.metadata.resourceVersion and old == self._decode(raw))
@@ -392,7 +401,7 @@ class Informer(Generic[V]):
     def _put(self, raw: Any) -> _Meta:
         try:
             value = self._decode(raw)
-        except Exception:  # noqa: BLE001 - one object that does not fit the view must not stop the copy
+        except Exception:  # noqa: BLE001 - one undecodable object must not stop the informer
             self._troubles.note(_key(_head(raw).metadata))
             return _head(raw).metadata
         meta: Any = getattr(value, "metadata", None)
@@ -415,15 +424,15 @@ class Informer(Generic[V]):
             self._call(number, key, old, None)
 
     def _call(self, number: int, key: str, old: V | None, new: V | None) -> None:
-        """Calls a handler. What it failed to take before becomes part of this change."""
+        """Calls a handler, merging in an earlier change that it failed to handle."""
         if self._behind and ((taken := self._behind.get((key, number), old)) is not None or new is not None):
             old = taken
         try:
             self._handlers[number](old, new)
-        except Exception:  # noqa: BLE001 - one odd object must not stop the copy and the other handlers
+        except Exception:  # noqa: BLE001 - one bad object must not stop the informer or other handlers
             self._troubles.note(key)
             if not self._behind:
-                spawn(self._retry(), f"objects of {self.path} that were not taken")
+                spawn(self._retry(), f"handler retries for {self.path}")
             self._behind[key, number] = old
         else:
             if self._behind and self._behind.pop((key, number), self) is not self:
@@ -440,7 +449,7 @@ class Informer(Generic[V]):
     def _places(self, function: Index[V], key: str, value: V | None) -> Sequence[str]:
         try:
             return () if value is None else tuple(function(value))
-        except Exception:  # noqa: BLE001 - one odd object must not be missing in the other indexes, nor stop the copy
+        except Exception:  # noqa: BLE001 - one failing index must not affect the others or the informer
             self._troubles.note(key)
             return ()
 
@@ -467,7 +476,7 @@ class Informer(Generic[V]):
             try:
                 if not future.done() and condition():
                     future.set_result(None)
-            except Exception as error:  # noqa: BLE001 - it belongs to the one who waits, not to the copy
+            except Exception as error:  # noqa: BLE001 - raised in the waiter instead
                 future.set_exception(error)
 
 
@@ -483,7 +492,7 @@ class InformerFactory:
     """One informer per collection, shared by all its readers in this process."""
 
     def __init__(self, client: ListerWatcher, clock: Clock, recorder: EventRecorder | None = None) -> None:
-        """With a `recorder`, objects in trouble get an event."""
+        """With a `recorder`, objects that cause an unexpected error get an Event."""
         self._client = client
         self._clock = clock
         self._recorder = recorder
@@ -506,7 +515,7 @@ class InformerFactory:
 
     def at(self, path: str, name: str = "") -> Informer[Any] | None:
         """Returns the existing informer that covers the collection or its object `name`, or None."""
-        return self._known.get((path, ""), self._known.get((path, name)))  # no `or`: without objects it is false
+        return self._known.get((path, ""), self._known.get((path, name)))  # an empty informer is falsy
 
     def complain(self, callback: Callable[[str], None], key: str) -> None:
         """Records an UnexpectedError event on the object `key` of each informer that has `callback` as a
@@ -517,7 +526,7 @@ class InformerFactory:
                 informer.complain(key)
 
     async def run(self) -> None:
-        """Runs all informers for ever; call `of` for each of them first."""
+        """Runs all informers until cancelled. Create them with `informer_for` first."""
         async with asyncio.TaskGroup() as group:
             for informer in self._known.values():
                 group.create_task(informer.run(), name=f"informer {informer.path}")

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 else:
     yaml = lazily("yaml")
 
-#: Beside a kubeconfig: further apiservers of its cluster.
+#: The file next to a kubeconfig that lists the cluster's other apiservers.
 APISERVERS = "apiservers"
 _CERTIFICATE = "client-certificate", "client-certificate-data"
 SERVICE_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
@@ -64,9 +64,9 @@ class KubeConfig:
     insecure: bool = False
     #: The URL of an HTTP proxy that leads to the server.
     proxy: str | None = None
-    #: A file that may list further apiservers of this cluster; see `failover.py`.
+    #: A file that may list additional apiservers of this cluster; see `failover.py`.
     others: Path | None = None
-    #: Asks the user's program for credentials: fields of this class, good until `expires` (seconds since the epoch).
+    #: Runs the exec credential plugin. Returns fields of this class, valid until `expires` (Unix time).
     login: Callable[[], Mapping[str, Any]] | None = None
     expires: float = -math.inf
 
@@ -88,11 +88,11 @@ class KubeConfig:
     ) -> KubeConfig:
         """Builds the configuration from a parsed kubeconfig.
 
-        `ask` runs the exec credential plugin of a user without static credentials, given the `exec` and cluster
-        entries. Without it, such a user is rejected.
+        `run_exec_plugin` gets the `exec` and cluster entries of a user without static credentials. Without it, such a
+        user is rejected.
         """
         if not isinstance(document, dict):
-            raise KubeConfigError(f"kubeconfig {path} is empty or no mapping")
+            raise KubeConfigError(f"kubeconfig {path} is empty or not a mapping")
         name = context or document.get("current-context") or ""
         if not name:
             raise KubeConfigError(f"kubeconfig {path} names no current-context; choose one with --context")
@@ -101,10 +101,10 @@ class KubeConfig:
         user = _entry(document, "users", "user", str(chosen["user"]), path) if chosen.get("user") else {}
         has_program = user.get("exec") and not any(user.get(one) for one in ("token", "tokenFile", *_CERTIFICATE))
         if has_program and ask is None:
-            raise KubeConfigError(f"kubeconfig {path}: services do not run programs for credentials (exec)")
+            raise KubeConfigError(f"kubeconfig {path}: components do not support exec credential plugins")
         server = str(cluster.get("server") or "")
         if not server.startswith(("https://", "http://")):
-            raise KubeConfigError(f"kubeconfig {path}: the server {server!r} is no http(s) URL")
+            raise KubeConfigError(f"kubeconfig {path}: the server {server!r} is not an http(s) URL")
         return cls(
             server=server.rstrip("/"),
             ca=_data(cluster, "certificate-authority", path),
@@ -143,7 +143,7 @@ class KubeConfig:
                 server_trust.load_pair(context, self.client_key + b"\n" + self.client_certificate)
             except ssl.SSLError as error:
                 raise KubeConfigError(
-                    f"the client certificate and its key do not fit together: {error.reason}"
+                    f"the client certificate and its key do not match: {error.reason}"
                 ) from error
         return context
 

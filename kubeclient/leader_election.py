@@ -51,9 +51,10 @@ class LeaderElector:
         rng: Rng | None = None,
         is_alone: Callable[[], bool] = lambda: False,
     ) -> None:
-        """While `is_alone` says that no other host could take the Lease, it holds four times as long and is renewed a
-        quarter as often: each renewal costs the store a sync of its disk. Nor does the leader end if it cannot renew it
-        in time.
+        """`is_sole_candidate` returns whether no other host could acquire the Lease.
+
+        If so, the Lease lasts four times as long and is renewed a quarter as often, since each renewal costs the
+        datastore an fsync. A missed renew deadline then does not end the leadership.
         """
         self._client = client
         self._collection = f"/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases"
@@ -64,7 +65,7 @@ class LeaderElector:
         self._clock = clock
         self._timing = timing or LeaderElectionTiming()
         self._is_alone = is_alone
-        #: That of the Lease as it was last written.
+        #: The timing with which the Lease was last written.
         self._present = self._timing
         self._rng = rng or system_rng()
         self._seen: dict[str, Any] = {}
@@ -74,12 +75,12 @@ class LeaderElector:
         """Waits until this process leads, then runs `lead` while the lease is renewed. Raises LeadershipLostError."""
         while not await self._try():
             await self._clock.sleep(self._timing.retry * (1 + 0.2 * self._rng.random()))
-        log.info("%s leads: it holds lease %s/%s", self._identity, self._namespace, self._name)
+        log.info("%s successfully acquired lease %s/%s", self._identity, self._namespace, self._name)
         await first_of(lead(), self._renew())
 
     async def release(self) -> None:
         """Gives up the lease, so that the next leader need not wait until it expires. Errors are ignored, and an
-        apiserver that does not answer is not waited for: often the whole cluster is being stopped.
+        apiserver that does not respond is not waited for: often the whole cluster is being stopped.
         """
         spec = self._seen.get("spec") or {}
         if spec.get("holderIdentity") != self._identity:
@@ -90,14 +91,14 @@ class LeaderElector:
             async with asyncio.timeout(RELEASE_SECONDS):
                 await self._client.replace(self._path, {**self._seen, "spec": spec})
         except failures() as error:  # also TimeoutError
-            log.debug("the lease %s was not given back: %s", self._name, error)
+            log.debug("failed to release lease %s: %s", self._name, error)
 
     async def _renew(self) -> None:
         """Counts the time from the first attempt, so that after a pause at least one attempt is made."""
         clock = self._clock
         while True:
             timing = self._present
-            # All parts of a host, whose clocks agree, renew at the same moments, so that their Leases share a sync.
+            # All components of a host renew at the same instants, so that their Leases share an fsync.
             await clock.sleep(timing.retry - clock.monotonic() % timing.retry)
             until = clock.monotonic() + timing.renew
             # An attempt that takes longer has failed, since another process may take the lease meanwhile.
@@ -113,7 +114,7 @@ class LeaderElector:
         return (self._seen.get("spec") or {}).get("holderIdentity") == self._identity
 
     async def _try(self) -> bool:
-        """Tries once to take or renew the lease; False if another process has it or the apiserver does not answer."""
+        """Makes one attempt. Returns False if another process holds the Lease or the request fails."""
         try:
             with tolerate(404):
                 if not self._holds():

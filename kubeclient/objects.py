@@ -40,7 +40,7 @@ class ObjectClient:
         return [await self._apply(place, obj, namespace) for place, obj in found]
 
     async def _apply(self, place: str, obj: Obj, namespace: str) -> Obj:
-        """Errors begin with `place` and the namespace."""
+        """Errors begin with `location` and the namespace."""
         places = [place] if place else []
         try:
             resource = await self._of_object(obj)
@@ -76,7 +76,7 @@ class ObjectClient:
         return await self._client.find(await self._path(what, namespace))
 
     async def read(self, what: str, subresource: str, namespace: str) -> str:
-        """The text of a subresource such as `log`; empty if there is no such object, or if nobody answers."""
+        """The text of a subresource such as `log`; empty if there is no such object, or if the request fails."""
         try:
             response = await self._client.get_bytes(f"{await self._path(what, namespace)}/{subresource}", accept="*/*")
         except StatusError as error:
@@ -130,8 +130,8 @@ class ObjectClient:
         return (await self._named(kind)).path(namespace, name)
 
     async def _named(self, word: str, api_version: str = "") -> Resource:
-        """`word` is as kubectl takes it: `deploy`, `deployments.apps` or `deployments.v1.apps`; or a version's kind."""
-        for _ in range(2):  # it may be new
+        """Resolves a kubectl resource name (`deploy`, `deployments.v1.apps`), or a kind if `api_version` is given."""
+        for _ in range(2):  # retry once after refreshing discovery
             with suppress(UnknownResourceError):
                 return self._catalog.of_kind(api_version, word) if api_version else self._catalog.find(word)
             await self.learn()
@@ -160,7 +160,7 @@ class ObjectClient:
 
 
 def _documents(obj: Obj | str, file: str = "") -> list[tuple[str, Obj]]:
-    """All objects in `obj`, each after its place for errors."""
+    """Returns (location for error messages, object) for each object, with Lists flattened."""
     from apimachinery.schema import yaml_body
 
     found: list[tuple[str, Obj]] = []
@@ -172,9 +172,9 @@ def _documents(obj: Obj | str, file: str = "") -> list[tuple[str, Obj]]:
             try:
                 document = yaml_body.parse(part.encode())[0]
             except BodySyntaxError as error:
-                raise ObjectRefused(f"{place}: this is no YAML: {error}") from None
+                raise ObjectRefused(f"{place}: invalid YAML: {error}") from None
             if document and not isinstance(document, dict):
-                raise ObjectRefused(f"{place}: this is no object with apiVersion and kind")
+                raise ObjectRefused(f"{place}: not an object with apiVersion and kind")
             if document:
                 found.append((place, document))
     return [

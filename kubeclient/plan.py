@@ -1,10 +1,10 @@
-"""The writes that a controller wants, as data: batches of actions, executed in order.
+"""Reconcile plans: a controller's API writes as data, in batches that run in order.
 
-A controller makes a plan from the present caches and one `now`. The actions of a batch are independent of each other; a
-batch begins when the one before it has succeeded. If an action fails, the key is tried again later with a new plan.
+A controller computes a plan from the informer caches and one `now`. The actions of a batch are independent; a batch
+starts when the previous one has succeeded. If an action fails, the key is requeued and gets a new plan.
 
-If a plan is about the objects of several users, each object's batches belong into `apart`: what the apiserver refuses
-for one object must not stop the work for all others.
+If a plan covers the objects of several users, put each object's batches into `independent`, so that a rejected write
+for one object does not block the others.
 """
 
 from collections.abc import Sequence
@@ -22,7 +22,7 @@ class OutcomeEvents:
     reference: Obj
     done: tuple[str, str] | None = None  # (reason, message) of a Normal event
     failed: tuple[str, str] | None = None  # (reason, message) of a Warning event
-    prevented: tuple[str, str] | None = None  # of a second one, about what cannot happen without this
+    prevented: tuple[str, str] | None = None  # a second Warning event, about the consequence of the failure
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,9 +82,9 @@ Batches = Sequence[Sequence[Action]]
 class Plan:
     """The result of a reconcile: the API writes to make, and when to requeue.
 
-    `requeue_after` is in seconds. `apart` holds per-object batches that run after `batches`; a rejected action only
-    aborts its own object's. Batches may be empty. Objects run in slow-start groups of one, two, four and so on; with
-    `stops`, no new group starts after a rejection.
+    `requeue_after` is in seconds. `independent` holds per-object batches that run after `batches`; a rejected action
+    only aborts its own object's. Batches may be empty. Objects run in slow-start groups of one, two, four and so on;
+    with `stop_on_error`, no new group starts after a rejection.
     """
 
     batches: Batches = field(default_factory=tuple)

@@ -1,6 +1,6 @@
 """The REST client of every service: one connection pool, JSON in and out, failures as `StatusError`.
 
-Raises httpx.TransportError if the apiserver cannot be reached, and StatusError with the Status it sent if it refuses.
+Raises httpx.TransportError if the apiserver cannot be reached, and StatusError with its Status for an error response.
 Callers retry in their own loops; the client itself never does.
 """
 
@@ -42,7 +42,7 @@ MAX_EVENT_BYTES = 64 * 1024 * 1024
 REQUESTS = Counter("rest_client_requests_total", "Requests to apiservers", ("code", "method", "host"))
 REQUEST_LATENCY = DurationHistogram(
     "rest_client_request_duration_seconds",
-    "How long requests take until their answer begins",
+    "Request latency until the response headers arrive",
     ("verb", "host"),
     (0.005, 0.025, 0.1, 0.25, 0.5, 1, 2, 4, 8, 15, 30, 60),
 )
@@ -81,7 +81,7 @@ class TokenProvider(Protocol):
     async def token(self) -> str: ...
 
     def refused(self, token: str) -> None:
-        """The apiserver has refused the token. The client then repeats the request once with a new one."""
+        """Discards a token that the apiserver rejected. The client then retries once with a new one."""
 
 
 class RestClient:
@@ -97,13 +97,13 @@ class RestClient:
     ) -> None:
         """`transport` replaces the network, for tests and for apiservers in the same process."""
         self.config = config
-        #: How long the server may be silent; does not apply to watches.
+        #: In seconds; does not apply to watches.
         self.request_seconds = REQUEST_SECONDS
-        #: Set while the server answers.
+        #: Set while the server is reachable.
         self.answers = asyncio.Event()
-        #: Whether informers may ask for watches that begin with the present objects: only newer apiservers know them.
+        #: Whether informers may use streaming lists (KEP-3157), which only newer apiservers support.
         self.streams_lists = False
-        #: Whether watches take the rests that their callers allow.
+        #: Whether watches honor `batch_seconds`.
         self.rests = True
         self._clock = clock or SystemClock()
         self._tokens = TokenSource(config)
@@ -187,9 +187,9 @@ class RestClient:
     async def watch(
         self, path: str, params: Params | None = None, accept: str = "application/json", rest_seconds: float = 0.0
     ) -> AsyncIterator[WatchEvent]:
-        """Yields events until the server ends the stream. Raises StatusError if the server refuses the watch.
+        """Yields events until the server ends the stream. Raises StatusError if the server rejects the watch.
 
-        Events come up to `rest_seconds` late, and many together, which costs much less than taking each at once.
+        Events are delayed by up to `batch_seconds` and read in batches, which costs much less CPU.
         """
         query = _pairs(params)
         if not any(key == "timeoutSeconds" for key, _ in query):
@@ -208,7 +208,7 @@ class RestClient:
     async def stream(
         self, path: str, params: Params | None = None, patience: float | None = None
     ) -> AsyncIterator[bytes]:
-        """Yields a body as it arrives, such as a followed log. The server may be silent for `patience` seconds."""
+        """Yields a body as it arrives, such as a followed log. `timeout` is the read timeout in seconds."""
         reply = await self._send("GET", target(path, _pairs(params)), {"Accept": "*/*"}, None, patience)
         try:
             await _raise_for_status(reply)
@@ -243,7 +243,7 @@ class RestClient:
     async def _send(
         self, method: str, where: str, headers: Mapping[str, str], content: bytes | None, patience: float | None
     ) -> StreamedResponse:
-        """Returns when the answer's headers have arrived."""
+        """Sends an authenticated request, and returns when the response headers have arrived."""
         sent = {"User-Agent": self._user_agent, "Accept": "application/json", **self._headers(), **headers}
         if self._issued is None:
             return await self._exchange(method, where, sent, content, patience)
@@ -290,7 +290,7 @@ class RestClient:
         try:
             decoded: Obj = msgspec.json.decode(response.content) if response.content else {}
         except msgspec.DecodeError as error:
-            raise httpx.DecodingError(f"the answer to {method} {path} is no JSON: {error}") from error
+            raise httpx.DecodingError(f"the response to {method} {path} is not JSON: {error}") from error
         return decoded
 
     def _headers(self) -> dict[str, str]:
@@ -336,5 +336,5 @@ def error_from_response(code: int, content: bytes) -> StatusError:
         body = None
     if not isinstance(body, dict) or body.get("kind") != "Status":
         text = content[:512].decode("utf-8", "replace").strip()
-        body = {"kind": "Status", "status": "Failure", "code": code, "message": text or f"the server answered {code}"}
+        body = {"kind": "Status", "status": "Failure", "code": code, "message": text or f"the server returned {code}"}
     return from_body(code, body)

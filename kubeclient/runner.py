@@ -25,9 +25,9 @@ from kubeclient.workqueue import MAX_DELAY, WorkQueue
 
 log = logging.getLogger(__name__)
 
-RECONCILES = Counter("skiff_controller_reconciles_total", "Keys worked on, by result.", ("controller", "result"))
-#: An object whose last two plans took longer than so many seconds to make rests for so many times as long. Otherwise
-#: a Service with thousands of pods is planned anew for each of their changes, and leaves no time for other objects.
+RECONCILES = Counter("skiff_controller_reconciles_total", "Reconciles, by result.", ("controller", "result"))
+#: If a key's last two reconciles each took longer than SLOW_SECONDS, it is delayed by COOLDOWN_FACTOR times that
+#: duration. Otherwise a Service with thousands of pods would be reconciled for each pod change and starve other keys.
 SLOW_SECONDS, REST_FACTOR = 0.005, 9
 
 
@@ -39,7 +39,7 @@ class BaseController:
     max_delay = MAX_DELAY
     #: The objects whose keys are enqueued.
     followed: Informer[Any]
-    #: The watches that it has begun itself. They end with its runner.
+    #: Watches that the controller started itself. They are cancelled when its runner stops.
     running: Mapping[str, asyncio.Task[None]] = MappingProxyType({})
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
@@ -83,7 +83,7 @@ class ControllerRunner:
         self._places = asyncio.Semaphore(workers)
         #: Seconds; see `SLOW_SECONDS`.
         self.longest_rest = 2.0
-        #: For keys whose last plan was slow: its seconds, and the end of their rest.
+        #: For keys whose last reconcile was slow: (its duration, end of the cooldown).
         self._slow: dict[str, tuple[float, float]] = {}
         self.queue: WorkQueue[str] = WorkQueue(controller.name, clock, controller.max_delay)
         self._troubles = ErrorIsolator(controller.name, lambda key: executor.informers.complain(self.queue.add, key))
@@ -112,7 +112,7 @@ class ControllerRunner:
                 await self.process(key)
             finally:
                 self.queue.done(key)
-            if len(self.queue) > SLICE:  # keys that need no request wait for nothing
+            if len(self.queue) > SLICE:  # reconciles without a request never yield
                 await asyncio.sleep(0)
         self._places.release()
 
@@ -148,7 +148,7 @@ class ControllerRunner:
         RECONCILES.add(name, "error")
         expected = isinstance(error, StatusError) and error.reason in ("Conflict", "NotFound", "AlreadyExists")
         level = logging.DEBUG if expected else logging.WARNING
-        log.log(level, "%s: %s failed, to be tried again: %s", name, key, str(error) or type(error).__name__)
+        log.log(level, "%s: error syncing %s, requeuing: %s", name, key, str(error) or type(error).__name__)
         if isinstance(error, StatusError) and isinstance(self._controller, Controller):
             with self._troubles.of(key):
                 self._controller.failed(key, error)
@@ -166,7 +166,7 @@ class ControllerRunner:
         if (took := self._clock.monotonic() - began) > SLOW_SECONDS:
             self._slow = {other: one for other, one in self._slow.items() if one[1] > began - self.longest_rest}
             self._slow[key] = took, began + took + min(REST_FACTOR * min(took, before), self.longest_rest)
-        if plan.apart and plan.requeue_after:  # also if one object is refused, with longer delays each time
+        if plan.apart and plan.requeue_after:  # also if one rejected object puts the key into backoff
             self.queue.add_after(key, plan.requeue_after)
         await self._executor.execute(identity, plan)
         return plan.requeue_after

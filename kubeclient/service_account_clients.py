@@ -1,7 +1,7 @@
-"""Clients that act as ServiceAccounts of kube-system, so that each controller has only its own rights.
+"""Clients that act as ServiceAccounts of kube-system, so that each controller has only its own permissions.
 
 Like upstream's `--use-service-account-credentials`: a missing account is created. A TokenRequest gets its token at the
-first use, again after four fifths of the token's life, and when the apiserver refuses the token.
+first use, again after four fifths of the token's life, and when the apiserver rejects the token.
 """
 
 import asyncio
@@ -26,7 +26,7 @@ class ServiceAccountTokenSource:
     """
 
     def __init__(self, client: RestClient, name: str, clock: Clock) -> None:
-        """`client` sends the requests: it needs the right to `create` serviceaccounts and serviceaccounts/token."""
+        """`client` needs permission to create serviceaccounts and serviceaccounts/token."""
         self._client = client
         self._name = name
         self._clock = clock

@@ -35,12 +35,12 @@ class StreamReply(Http2Stream):
         self.patience, self.heard_at = patience, connection.now()
         self.status = 0
         self.headers: Headers = ()
-        #: Why no more comes, although the answer is not complete.
+        #: The error that ended an incomplete response.
         self.failure = ""
         self.is_late = self.is_refused = False
 
     async def head(self) -> bool:
-        """Waits for the headers. False: the server has not taken the request, so it can be sent again."""
+        """Waits for the headers. Returns False if the server refused the stream, so that it is safe to retry."""
         while not self.status and not self.is_refused:
             await self._more()
         return self.status != 0
@@ -73,13 +73,13 @@ class StreamReply(Http2Stream):
     async def _more(self) -> None:
         if self.failure or self.ended:
             kind = httpx.ReadTimeout if self.is_late else httpx.RemoteProtocolError
-            raise kind(self.failure or "the server's answer has no status")
+            raise kind(self.failure or "the response has no status")
         await self.wait()
 
     def give_up(self) -> None:
         connection = self._connection
         if self.id in connection.streams:
-            if connection.bytes_received == self._received:  # behind a proxy, it can lead nowhere although TCP works
+            if connection.bytes_received == self._received:  # behind a proxy, it may be dead although TCP works
                 connection.heard = False  # so it gets no request until something arrives
                 connection.ping()
             connection.reset(self, CANCEL)
@@ -90,7 +90,7 @@ class SharedConnection(Http2Connection):
     """Closes itself after `idle_seconds` without a request, and at once if the server has not chosen HTTP/2."""
 
     def __init__(self, lost: Callable[[Any], None], idle_seconds: float, most_streams: int) -> None:
-        """`most_streams` holds until the server has said how many it takes."""
+        """`max_streams` applies until the server's SETTINGS arrive."""
         super().__init__(0, Keepalive(), HIGH_WATER, HeaderDecoder(MAX_HEAD_BYTES, 0))
         self.settings, self.most_streams = {_ENABLE_PUSH: 0}, most_streams
         self.now: Callable[[], float] = self._loop.time
@@ -106,7 +106,7 @@ class SharedConnection(Http2Connection):
         return is_open and len(self.streams) < self.most_streams and self._next_id < MAX_STREAM_ID
 
     def ask(self, fields: list[tuple[str, str]], patience: float | None) -> StreamReply:
-        """Sends a request without a body. Reading the answer fails after `patience` seconds of silence."""
+        """Sends a request without a body. `timeout` is the read timeout in seconds."""
         block = encode_head([(name.encode(), value.encode("latin-1")) for name, value in fields])
         reply = self.streams[self._next_id] = StreamReply(self, self._next_id, inf if patience is None else patience)
         self._next_id += 2
@@ -115,7 +115,10 @@ class SharedConnection(Http2Connection):
         return reply
 
     def close(self) -> None:
-        """With open streams at once: their readers must not wait until a silent server has said goodbye."""
+        """Closes the connection.
+
+        Aborts it if streams are open, so that readers do not wait for an unresponsive server.
+        """
         if self.streams:
             self.abort()
         else:
@@ -141,7 +144,7 @@ class SharedConnection(Http2Connection):
             if now < reply.heard_at + reply.patience:
                 self._look_at(reply.heard_at + reply.patience)
             else:
-                reply.failure, reply.is_late = f"the server said nothing for {reply.patience:g} s", True
+                reply.failure, reply.is_late = f"read timed out after {reply.patience:g} s", True
                 reply.give_up()
                 reply.arrived()
         if not self.streams and not self.is_closed:
@@ -153,7 +156,7 @@ class SharedConnection(Http2Connection):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.write(PREFACE)
         super().connection_made(transport)
-        self.pings.stop()  # the kernel asks, which wakes neither side
+        self.pings.stop()  # TCP keepalive is used instead, which wakes neither process
         for option in KEEPALIVE:
             transport.get_extra_info("socket").setsockopt(*option)
         self.is_understood = transport.get_extra_info("ssl_object").selected_alpn_protocol() == "h2"
@@ -163,7 +166,7 @@ class SharedConnection(Http2Connection):
     def connection_lost(self, error: Exception | None) -> None:
         said = f": {error}" if error is not None else ""
         for reply in self.streams.values():
-            reply.failure = f"the server closed the connection without an answer{said}"
+            reply.failure = f"the server closed the connection without a response{said}"
         super().connection_lost(error)
         if self._timer is not None:
             self._timer.cancel()
@@ -191,7 +194,7 @@ class SharedConnection(Http2Connection):
             self.tidy()
 
     def on_reset(self, reply: StreamReply, code: int) -> None:
-        reply.failure = reply.failure or f"the server broke its answer off, with HTTP/2's code {code}"
+        reply.failure = reply.failure or f"the server reset the stream with HTTP/2 error code {code}"
         reply.is_refused = code == REFUSED_STREAM
         reply.arrived()
         self.tidy()

@@ -1,4 +1,4 @@
-"""What several services read: of every object (metadata, owners, selectors), of Services, slices and nodes.
+"""Typed views that several components share: metadata, selectors, Services, EndpointSlices and Nodes.
 
 A service adds the fields that only it reads; docs/decisions/0003 says why these classes are written by hand. Pods have
 tuples instead of lists: there are many pods, and each empty list takes 56 bytes. Their parts have `gc=False`: they form
@@ -23,7 +23,7 @@ LABEL_HEADLESS = "service.kubernetes.io/headless"
 #: The annotation of endpoints that says which change they follow.
 TRIGGER_TIME = "endpoints.kubernetes.io/last-change-trigger-time"
 _is_controller = attrgetter("controller")
-#: So many values are remembered for `share`, each of at most so many bytes.
+#: Limits of the `intern_fields` cache: entries, and bytes per value.
 MOST_SHARED, SHARED_BYTES = 4096, 4096
 _shared: dict[tuple[type, str, bytes], object] = {}
 empty_at_rest(_shared.clear)
@@ -106,8 +106,9 @@ class Condition(Struct, frozen=True, gc=False):
 
 
 def disruption(shown: Sequence[Condition], generation: int, reason: str, message: str, now: float) -> dict[str, Any]:
-    """Returns the strategic merge patch of a pod's status that sets DisruptionTarget. `shown` are the current
-    conditions; without them the new condition would come first.
+    """Returns the strategic merge patch of a pod's status that sets DisruptionTarget.
+
+    `conditions` are the current ones; without them the new condition would come first.
     """
     new = {
         "type": "DisruptionTarget",
@@ -255,7 +256,7 @@ class NodeWithKubelet(Struct, frozen=True):
 
     @property
     def server(self) -> str:
-        """The URL of a node's kubelet; empty if there is none to ask."""
+        """The URL of the node's kubelet; empty if the node has no address or its Ready condition is Unknown."""
         if any(one.type == "Ready" and one.status == "Unknown" for one in self.status.conditions):
             return ""
         found = {one.type: one.address for one in reversed(self.status.addresses)}

@@ -38,11 +38,11 @@ class WorkQueue(Generic[K]):
         self._clock = clock
         self._max = max_delay
         self._order: deque[K] = deque()
-        self._dirty: dict[K, float] = {}  # to process: in _order, or added again while in _processing; since when
+        self._dirty: dict[K, float] = {}  # keys to process, with the time they were added
         self._processing: dict[K, float] = {}
         self._failures: dict[K, int] = {}
         self._later: list[tuple[float, int, K]] = []
-        self._due: dict[K, float] = {}  # the earliest time for a key in _later; other entries are stale
+        self._due: dict[K, float] = {}  # the earliest time for a key in _delayed; other entries are stale
         self._sequence = 0
         self._ready = asyncio.Event()
         self._timer: asyncio.Task[None] | None = None

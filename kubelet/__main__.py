@@ -1,4 +1,4 @@
-"""`python -m kubelet`: reads the flags and runs the service until SIGTERM."""
+"""`python -m kubelet`: parses the flags and runs the kubelet until SIGTERM."""
 
 import asyncio
 import socket

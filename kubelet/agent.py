@@ -63,7 +63,7 @@ class Agent:
         labels = machine.labels(settings.hostname, settings.node_labels)  # static pods start before there is a Node
         self.state = NodeState(ips=settings.node_ip, labels=labels)
         here = {"fieldSelector": f"spec.nodeName={settings.hostname}"}
-        # When a pod is deleted by force, its last state tells how long its containers may take to end.
+        # The final state of a force-deleted pod carries the grace period for its containers.
         self.pods = Informer(api, "/api/v1/pods", Pod, clock, here, last_words=True)
         self.fleet = PodWorkers(self, self.pods.synced)
         self.pods.add_handler(self.fleet.on_api_change)

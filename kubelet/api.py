@@ -1,4 +1,7 @@
-"""The kubelet's interface to the apiserver: plain JSON over REST paths. `failures()` are what its calls raise."""
+"""The kubelet's interface to the apiserver: plain JSON over REST paths.
+
+Calls raise the exception types in `failures()`.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Mapping

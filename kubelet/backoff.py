@@ -1,6 +1,6 @@
 """Exponential delay between restarts of the same container, or pulls of the same image: 10 s doubling to 5 min.
 
-Pure: the caller passes the clock. An entry is forgotten after ten minutes without a further failure.
+Pure: the caller passes the clock. An entry expires after ten minutes without another failure.
 """
 
 INITIAL, MAXIMUM = 10.0, 300.0
@@ -11,7 +11,7 @@ class Backoff:
 
     def __init__(self, initial: float = INITIAL, maximum: float = MAXIMUM) -> None:
         self._initial, self._maximum = initial, maximum
-        #: Each delay, and since when it applies.
+        #: (delay in seconds, time of the last attempt) by key.
         self._known: dict[str, tuple[float, float]] = {}
 
     def delay(self, key: str, event_at: float) -> float:

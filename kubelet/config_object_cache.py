@@ -1,7 +1,7 @@
-"""The ConfigMaps and Secrets that this node's pods refer to, with one watch for each object.
+"""Caches the ConfigMaps and Secrets that this node's pods refer to, with one watch per object.
 
-A pod acquires its objects and releases them at its end; the last release ends the watch. A change wakes all pods that
-use the object. The node authorizer allows a kubelet to read exactly these objects.
+A pod acquires its objects and releases them on termination; the last release stops the watch. A change triggers a sync
+of all pods that use the object. The node authorizer allows a kubelet to read exactly these objects.
 """
 
 import asyncio
@@ -19,7 +19,7 @@ from kubelet.containers.config_inputs import ConfigObjects, ObjectKey
 from kubelet.pod import View
 
 V = TypeVar("V")
-#: Gets the uid of a pod that has to look at its objects again.
+#: Called with the UID of a pod whose referenced objects have changed.
 Wake = Callable[[str], None]
 
 
@@ -61,7 +61,7 @@ class ConfigObjectCache:
         self._watched: dict[ObjectKey, _Watched] = {}
 
     async def acquire(self, uid: str, wanted: Collection[ObjectKey]) -> ConfigObjects:
-        """Replaces the set of objects that the pod uses. Returns when it is known for each whether it exists."""
+        """Replaces the set of objects that the pod uses, and returns their data once all watches have synced."""
         for key in wanted:
             entry = self._watched.get(key) or self._start(key)
             entry.holders.add(uid)
@@ -99,7 +99,7 @@ class ConfigObjectCache:
                 del self._watched[key]
 
     def close(self) -> None:
-        """Ends all watches, when the kubelet stops."""
+        """Stops all watches on kubelet shutdown."""
         for entry in self._watched.values():
             entry.task.cancel()
         self._watched.clear()
@@ -111,7 +111,7 @@ class ConfigObjectCache:
         entry = _Watched(informer, spawn(informer.run(), f"watch {kind}/{namespace}/{name}"))
 
         def on_change(old: _Data | None, new: _Data | None) -> None:
-            # After the start, all users wait for the first list anyway.
+            # Skip the initial list: `acquire` already waits for it.
             for uid in list(entry.holders) if informer.synced.is_set() and new != old else ():
                 self._changed(uid)
 
@@ -134,7 +134,7 @@ class FetchedSecret:
 
 
 async def fetch_secret(api: Api, namespace: str, name: str) -> FetchedSecret | None:
-    """Reads a secret once, None if it does not exist: for imagePullSecrets, which need no watch."""
+    """Gets a Secret without watching it, as for imagePullSecrets. Returns None on 403 or 404."""
     with tolerate(403, 404):
         body = await api.get(f"/api/v1/namespaces/{namespace}/secrets/{name}")
         uid = (body.get("metadata") or {}).get("uid", "")

@@ -69,14 +69,14 @@ class DiskCleaner:
                     self._agent.event(WARNING, "FreeDiskSpaceFailed", warning)
             except (OSError, CriError) as error:
                 warning = str(error)
-                log.warning("cannot collect unused images: %s", error)
+                log.warning("image garbage collection failed: %s", error)
             if before and warning:
                 self._agent.event(WARNING, "ImageGCFailed", warning)
 
     async def tidy(self) -> None:
         """Reclaims space under disk pressure: removes the containers of terminated pods and all unused images."""
         ended = (worker.forget_containers() for worker in self._agent.fleet.workers.values())
-        await asyncio.gather(*ended, return_exceptions=True)  # the next ones may succeed
+        await asyncio.gather(*ended, return_exceptions=True)  # one failure must not stop the others
         try:
             await self._collect(0, 0)
         except (OSError, CriError) as error:
@@ -103,17 +103,17 @@ class DiskCleaner:
         taken, freed = disk.total - disk.free, 0
         wanted = taken - disk.total * low // 100 if taken * 100 >= high * disk.total else 0
         for image in sorted(images, key=lambda one: times[one.id][::-1]):
-            # Loaded into this node under a name without a registry, it could not be pulled again.
+            # An image loaded into this node under a name without a registry cannot be pulled again.
             only_here = any(name.startswith(LOCAL_IMAGES) for name in (*image.repo_tags, *image.repo_digests))
             is_old = 0 < settings.image_maximum_gc_age < now - max(times[image.id])
             is_new = now - times[image.id][0] < settings.minimum_image_ttl_duration
             is_due = is_old or (freed < wanted and not is_new)
-            # Checked again, since a pod may have taken it while others were removed.
+            # Check again: a pod may have started using it while other images were removed.
             if is_due and not (image.id in busy or image.pinned or only_here or await self._in_use([image])):
-                log.info("removing image %s, which nothing uses", image.id)
+                log.info("removing unused image %s", image.id)
                 try:
                     await runtime.remove_image(image.id)
-                except CriError as failure:  # another one may do
+                except CriError as failure:  # try the next image
                     log.warning("cannot remove image %s: %s", image.id, failure)
                     continue
                 metrics.IMAGES_COLLECTED.add("age" if is_old else "space")
@@ -142,7 +142,7 @@ def rename_large(path: Path, limit: int, stamp: int) -> Path | None:
     """
     rotated = path.with_name(f"{path.name}.{stamp}")
     try:
-        if 0 <= limit <= path.stat().st_size:  # a negative limit is none
+        if 0 <= limit <= path.stat().st_size:  # a negative limit means unlimited
             return path.rename(rotated)
     except FileNotFoundError:
         return rotated
@@ -150,7 +150,7 @@ def rename_large(path: Path, limit: int, stamp: int) -> Path | None:
 
 
 def undo_rotation(path: Path, rotated: Path) -> None:
-    """Reverts `rename_large`, for when the runtime still writes to the old file."""
+    """Reverts `rotate_if_too_large`, for when the runtime still writes to the old file."""
     try:
         # Unlike a rename, this never replaces a new file: the runtime may have reopened the log, its response lost.
         path.hardlink_to(rotated)
@@ -161,7 +161,7 @@ def undo_rotation(path: Path, rotated: Path) -> None:
 
 def prune_rotated_logs(path: Path, keep: int) -> None:
     """Compresses rotated files except the newest, and removes the oldest so that `keep` are left with the live one."""
-    # By their times, which have equally many digits; first those of upstream's kubelet, which are dates with a dash.
+    # Sort by timestamp (fixed width). Files of upstream's kubelet, whose dates contain a dash, come first.
     rotated = sorted(path.parent.glob(f"{path.name}.*"), key=lambda p: ("-" not in p.name[len(path.name) :], p.name))
     for old in rotated[: max(0, len(rotated) - (keep - 1))]:
         old.unlink()

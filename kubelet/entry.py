@@ -1,4 +1,4 @@
-"""What `skiff` needs to stop a node: the names that a kubelet uses on its host, and its way of stopping pods."""
+"""Entry points for the `skiff` CLI: the names of the kubelet's host network resources, and stopping all pods."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -17,6 +17,6 @@ async def stop_all_pods(
     endpoint: str, kubeconfig: Path, node: str, max_grace: int | None, clock: Clock, say: Callable[[str], None]
 ) -> bool:
     """Stops all pods of this node; see `stop_all.run`."""
-    from kubelet import stop_all  # late: most commands need only the names above
+    from kubelet import stop_all  # lazy: most commands need only the names above
 
     return await stop_all.run(endpoint, kubeconfig, node, max_grace, clock, say)

@@ -14,12 +14,12 @@ MEMORY, DISK, PIDS = "MemoryPressure", "DiskPressure", "PIDPressure"
 class EvictionSignal:
     #: The resource's name in messages.
     resource: str
-    #: The Node's condition while the resource is short.
+    #: The Node condition that is set while a threshold is met.
     condition: str
     notation: str = BINARY_SI
 
 
-#: What the node's pods may still use together: less than the node has, if some memory is reserved for other processes.
+#: The memory still available to all pods together: less than the node's if some is reserved for the system.
 ALLOCATABLE = "allocatableMemory.available"
 
 SIGNALS = {
@@ -44,7 +44,7 @@ class Threshold:
     signal: str
     #: A quantity, or a percentage of the capacity.
     amount: str
-    #: Seconds for which it may be short before pods are ended.
+    #: Seconds for which the threshold must be met before pods are evicted.
     grace: float = 0.0
     #: How much more than `amount` must be free before the resource counts as sufficient again.
     reclaim: str = ""
@@ -58,9 +58,9 @@ class EvictionSettings:
     hard: Mapping[str, str] = field(default_factory=dict)
     #: All thresholds, including those in `hard`.
     thresholds: tuple[Threshold, ...] = ()
-    #: The most seconds a pod gets to end, for soft thresholds.
+    #: The maximum termination grace period for soft evictions, in seconds.
     max_grace: int = 0
-    #: Seconds for which the condition stays true after the shortage has ended, so that it does not change too often.
+    #: Seconds for which a pressure condition stays true after the pressure ends, to prevent flapping.
     lasting: float = 300.0
 
 
@@ -85,7 +85,7 @@ def thresholds(
     found = [Threshold(signal, amount, 0.0, minimum.get(signal, "")) for signal, amount in hard.items()]
     for signal, amount in _parse(soft, "eviction-soft").items():
         if signal not in waits:
-            raise ValueError(f"--eviction-soft: {signal} needs a time in --eviction-soft-grace-period, too")
+            raise ValueError(f"--eviction-soft: {signal} requires a grace period in --eviction-soft-grace-period")
         try:
             grace = parse_duration(waits[signal])
         except ValueError as error:
@@ -103,12 +103,12 @@ def _parse(text: str, flag: str, sign: str = "<") -> dict[str, str]:
         if not found:
             raise ValueError(f"--{flag}: {part!r} is not of the form signal{sign}amount")
         if signal not in SIGNALS:
-            raise ValueError(f"--{flag}: {signal!r} is no signal; there are {', '.join(SIGNALS)}")
+            raise ValueError(f"--{flag}: {signal!r} is not a valid eviction signal; supported: {', '.join(SIGNALS)}")
         try:
             number = float(amount[:-1]) if amount.endswith("%") else Quantity.parse(amount).value()
         except ValueError:
             number = -1
         if number < 0 or (amount.endswith("%") and number > 100):
-            raise ValueError(f"--{flag}: {signal}: {amount!r} is neither a quantity nor per cent")
+            raise ValueError(f"--{flag}: {signal}: {amount!r} is neither a quantity nor a percentage")
         out[signal] = amount
     return out

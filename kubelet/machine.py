@@ -22,9 +22,9 @@ class MachineInfo:
     swap_bytes: int = 0
     #: ("2Mi", bytes) for each size that the kernel supports.
     huge_pages: tuple[tuple[str, int], ...] = ()
-    #: Whether the kernel has it enabled.
+    #: Whether AppArmor is enabled in the kernel.
     apparmor: bool = False
-    #: Whether root here is somebody else on the host, as in a rootless container.
+    #: Whether the kubelet runs in a user namespace, as in a rootless container.
     in_user_namespace: bool = False
 
     def labels(self, hostname: str, given: Mapping[str, str]) -> dict[str, str]:
@@ -74,7 +74,12 @@ def _huge_pages(folder: Path) -> tuple[tuple[str, int], ...]:
     found = []
     for entry in sorted(folder.iterdir()) if folder.is_dir() else ():
         kib = int(entry.name.removeprefix("hugepages-").removesuffix("kB"))
-        name = f"{kib // (1 << 20)}Gi" if kib >= 1 << 20 else f"{kib // 1024}Mi" if kib >= 1024 else f"{kib}Ki"
+        if kib >= 1 << 20:
+            name = f"{kib // (1 << 20)}Gi"
+        elif kib >= 1024:
+            name = f"{kib // 1024}Mi"
+        else:
+            name = f"{kib}Ki"
         found.append((name, int(text_of(entry / "nr_hugepages") or 0) * kib * 1024))
     return tuple(found)
 
@@ -82,7 +87,7 @@ def _huge_pages(folder: Path) -> tuple[tuple[str, int], ...]:
 @dataclass(frozen=True, slots=True)
 class MemoryUsage:
     available: int
-    #: What processes have written without a file behind it.
+    #: Anonymous memory (AnonPages), in bytes.
     anonymous: int
 
 

@@ -6,11 +6,11 @@ from apimachinery import Obj
 from component_base.metric_types import Counter, DurationHistogram
 
 KIND, HANDLER = ("operation_type",), ("runtime_handler",)
-OPERATIONS = Counter("kubelet_runtime_operations_total", "Calls of the container runtime, by their kind", KIND)
-OPERATION_ERRORS = Counter("kubelet_runtime_operations_errors_total", "Failed calls of the container runtime", KIND)
+OPERATIONS = Counter("kubelet_runtime_operations_total", "Runtime operations by operation type", KIND)
+OPERATION_ERRORS = Counter("kubelet_runtime_operations_errors_total", "Runtime operation errors by type", KIND)
 OPERATION_SECONDS = DurationHistogram(
     "kubelet_runtime_operations_duration_seconds",
-    "How long calls of the container runtime take",
+    "Duration of runtime operations in seconds",
     KIND,
     tuple(0.005 * 2.5**power for power in range(14)),
 )
@@ -18,37 +18,37 @@ SANDBOX_SECONDS = DurationHistogram(
     "kubelet_run_podsandbox_duration_seconds", "How long sandboxes take to start", HANDLER
 )
 SANDBOX_ERRORS = Counter("kubelet_run_podsandbox_errors_total", "Sandboxes that could not be started", HANDLER)
-RELIST_SECONDS = DurationHistogram("kubelet_pleg_relist_duration_seconds", "How long a look at all containers takes")
-RELIST_INTERVAL = DurationHistogram("kubelet_pleg_relist_interval_seconds", "The time between two such looks")
+RELIST_SECONDS = DurationHistogram("kubelet_pleg_relist_duration_seconds", "Duration of a PLEG relist in seconds")
+RELIST_INTERVAL = DurationHistogram("kubelet_pleg_relist_interval_seconds", "Seconds between PLEG relists")
 
 STARTED_PODS = Counter("kubelet_started_pods_total", "Pods whose sandbox was started")
 STARTED_PODS_ERRORS = Counter("kubelet_started_pods_errors_total", "Failures to start a pod's sandbox")
 USERNS_PODS = Counter("kubelet_started_user_namespaced_pods_total", "Pods started with `hostUsers: false`")
-USERNS_PODS_ERRORS = Counter("kubelet_started_user_namespaced_pods_errors_total", "Those that something failed of")
+USERNS_PODS_ERRORS = Counter("kubelet_started_user_namespaced_pods_errors_total", "User-namespaced pod start errors")
 STARTED_CONTAINERS = Counter("kubelet_started_containers_total", "Containers started", ("container_type",))
 STARTED_CONTAINERS_ERRORS = Counter(
     "kubelet_started_containers_errors_total", "Failures to start a container", ("container_type", "code")
 )
 TERMINATED_CONTAINERS = Counter(
-    "kubelet_terminated_containers_total", "Containers that have ended", ("container_type", "exit_code", "reason")
+    "kubelet_terminated_containers_total", "Container terminations", ("container_type", "exit_code", "reason")
 )
 POD_START_SECONDS = DurationHistogram(
     "kubelet_pod_start_duration_seconds",
-    "From the first sight of a pod until it runs",
+    "Seconds from the kubelet first seeing a pod until it is running",
     buckets=(
         0.5, 1, 2, 3, 4, 5, 6, 8, 10, 20, 30, 45, 60, 120, 180, 240, 300, 360, 480, 600, 900, 1200, 1800, 2700, 3600,
     ),
 )  # fmt: skip
 WORKER_SECONDS = DurationHistogram(
-    "kubelet_pod_worker_duration_seconds", "How long a pod's worker takes for one round", KIND
+    "kubelet_pod_worker_duration_seconds", "Duration of one pod sync in seconds", KIND
 )
 CGROUP_SECONDS = DurationHistogram(
-    "kubelet_cgroup_manager_duration_seconds", "How long work on a pod's cgroup takes", KIND
+    "kubelet_cgroup_manager_duration_seconds", "Duration of cgroup manager operations in seconds", KIND
 )
-REJECTIONS = Counter("kubelet_admission_rejections_total", "Pods that the node refused", ("reason",))
-EVICTIONS = Counter("kubelet_evictions", "Pods that the node ended for want of a resource", ("eviction_signal",))
-PREEMPTIONS = Counter("kubelet_preemptions", "Pods that the node ended to make room for critical ones")
-ORPHANS = Counter("kubelet_orphaned_runtime_pods_total", "Pods found in the runtime that nobody wants any more")
+REJECTIONS = Counter("kubelet_admission_rejections_total", "Pods rejected by kubelet admission", ("reason",))
+EVICTIONS = Counter("kubelet_evictions", "Pod evictions by eviction signal", ("eviction_signal",))
+PREEMPTIONS = Counter("kubelet_preemptions", "Pods preempted to admit critical pods")
+ORPHANS = Counter("kubelet_orphaned_runtime_pods_total", "Orphaned pods found in the container runtime")
 
 PULL_SECONDS = DurationHistogram(
     "kubelet_image_pull_duration_seconds",
@@ -57,12 +57,12 @@ PULL_SECONDS = DurationHistogram(
     (1, 5, 10, 20, 30, 60, 120, 180, 240, 300, 360, 480, 600, 900, 1200, 1800, 2700, 3600),
 )
 IMAGES_COLLECTED = Counter("kubelet_image_garbage_collected_total", "Unused images that were removed", ("reason",))
-IMAGE_VOLUMES = Counter("kubelet_image_volume_requested_total", "Volumes asked for that are images")
+IMAGE_VOLUMES = Counter("kubelet_image_volume_requested_total", "Requested image volumes")
 IMAGE_VOLUMES_MOUNTED = Counter("kubelet_image_volume_mounted_succeed_total", "Images mounted as volumes")
 IMAGE_VOLUMES_ERRORS = Counter("kubelet_image_volume_mounted_errors_total", "Images that could not be mounted")
 VOLUME_SECONDS = DurationHistogram(
     "storage_operation_duration_seconds",
-    "How long work on a volume takes",
+    "Duration of storage operations in seconds",
     ("volume_plugin", "operation_name", "status", "migrated"),
     (0.1, 0.25, 0.5, 1, 2.5, 5, 10, 15, 25, 50, 120, 300, 600),
 )
@@ -71,7 +71,7 @@ RENEWAL_ERRORS = {
     "server": Counter("kubelet_server_expiration_renew_errors", "Serving certificates not renewed"),
 }
 
-#: Labels of images with more than so many bytes.
+#: (exclusive lower bound in bytes, label) for each image size bucket.
 IMAGE_SIZES = (
     (100 << 30, "GT100GB"),
     (60 << 30, "60GB-100GB"),

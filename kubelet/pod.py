@@ -443,7 +443,7 @@ class Pod(View, frozen=True):
 
     @property
     def has_ended(self) -> bool:
-        """Whether the pod is in a final phase."""
+        """Whether the pod is in a terminal phase: Succeeded or Failed."""
         return self.status.get("phase") in ("Succeeded", "Failed")
 
     @property

@@ -37,7 +37,7 @@ from serving.delegated_auth import DelegatedAuth
 from serving.http_server import HttpServer, HttpsServer
 
 log = logging.getLogger(__name__)
-#: How many requests for pods may be under way. The node's lease and status do not wait for them.
+#: The limit on concurrent API requests for pods. Node lease and status updates bypass it.
 REQUESTS_FOR_PODS = 16
 
 
@@ -131,7 +131,7 @@ class KubeletService:
         log.info("kubelet of node %s is ready on %s:%d", settings.hostname, settings.address, servers[0].port)
         try:
             parts = (
-                restart_on_failure(work, getattr(work, "__qualname__", "a part"), self._clock) for work in self._work()
+                restart_on_failure(work, getattr(work, "__qualname__", "task"), self._clock) for work in self._work()
             )
             await run_until(stop, all_of(*parts))
         finally:
@@ -158,7 +158,7 @@ class KubeletService:
             try:
                 await agent.image_access.recover(await agent.runtime.list_images())
             except (CriError, OSError) as error:
-                log.warning("cannot find out which images were pulled while the kubelet was away: %s", error)
+                log.warning("cannot recover image pull records after the kubelet restart: %s", error)
             await agent.follow_pods()
 
         async def renewed(config: KubeConfig) -> None:
@@ -168,7 +168,7 @@ class KubeletService:
         async def follow_clock() -> None:
             while True:
                 await clock_changed(clock)
-                agent.fleet.wake_all(refresh=True)  # their tokens and deadlines end by the wall clock
+                agent.fleet.wake_all(refresh=True)  # tokens and deadlines expire by the wall clock
 
         works: list[Callable[[], Coroutine[Any, Any, None]]] = [
             self._events.run,

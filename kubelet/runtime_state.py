@@ -21,7 +21,8 @@ class RuntimeContainer:
     sandbox_id: str = ""
     attempt: int = 0
     spec_hash: str = ""
-    #: When the kubelet knew what made it start this attempt. Only for pods that a container can restart.
+    #: The time of the runtime status on which the start of this attempt was based. Only for pods with a
+    #: RestartAllContainers rule.
     decided_at: float = 0.0
     created_at: float = 0.0
     started_at: float = 0.0
@@ -34,13 +35,13 @@ class RuntimeContainer:
     log_path: str = ""
     #: The file on the host to which it can write its termination message; "" if there is none.
     message_path: str = ""
-    #: The resources it was created with, as `resources_text` formats them.
+    #: The resources it was created with, as `serialize_resources` formats them.
     resources: str = ""
-    #: The limits that the pod had as a whole then, in JSON.
+    #: The pod-level limits at creation, as JSON.
     shared_limits: str = ""
     #: The images of its volumes, by volume, in JSON.
     volume_images: str = ""
-    #: Ids of user and group, and of the supplemental groups of its first process; None if the runtime does not tell.
+    #: (UID, GID, supplemental groups) of its first process; None if the runtime does not report them.
     user: tuple[int, int, tuple[int, ...]] | None = None
 
 

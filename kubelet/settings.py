@@ -26,13 +26,14 @@ EVICTION_HARD = (
 )
 #: The default PID limit of a pod, threads included. Upstream has none, so one pod can exhaust the host's PIDs.
 POD_MAX_PIDS = 16_384
-#: What the flag --config takes.
+#: The schema of the KubeletConfiguration file for --config.
 CONFIGURATION = Path(__file__).with_name("config.yaml")
 
 
 def flag(default: Any, help: str, *limits: int) -> Any:
-    """Returns a field that is also a flag, with the same name, type and default. `limits`: the least and the highest
-    number.
+    """Declares a field that is also a flag, with the same name, type and default.
+
+    `limits` are the minimum and maximum of an integer.
     """
     return field(default=default, metadata={"help": help, "limits": limits})
 
@@ -43,33 +44,33 @@ class KubeletSettings:
 
     hostname: str
     kubeconfig: Path = Path("/var/lib/kubelet/kubeconfig")
-    bootstrap_kubeconfig: Path | None = flag(None, "credentials that may only ask for a client certificate")
+    bootstrap_kubeconfig: Path | None = flag(None, "kubeconfig used to request a client certificate")
     node_ip: tuple[str, ...] = flag(
-        (), "the node's address, or one of each IP family (default: the one that routes outwards)"
+        (), "the node's address, or one of each IP family (default: that of the default route)"
     )
     node_labels: Mapping[str, str] = field(default_factory=dict)
     taints: tuple[dict[str, str], ...] = ()
     register_node: bool = flag(True, "create the Node object if it is missing")
     unschedulable: bool = False
     provider_id: str = flag("", "identifies the machine to a cloud provider")
-    cert_dir: Path = flag(Path("/var/lib/kubelet/pki"), "where certificates are kept that the kubelet obtained itself")
-    rotate_certificates: bool = flag(True, "renew the client certificate before it ends")
-    rotate_server_certificates: bool = flag(False, "ask the apiserver for the serving certificate, and renew it")
+    cert_dir: Path = flag(Path("/var/lib/kubelet/pki"), "directory for certificates that the kubelet obtains")
+    rotate_certificates: bool = flag(True, "rotate the client certificate before it expires")
+    rotate_server_certificates: bool = flag(False, "request the serving certificate with a CSR, and rotate it")
     node_status_update_frequency: float = flag(10.0, "how often the node's status is computed")
     node_status_report_frequency: float = flag(300.0, "how often an unchanged status is reported")
-    node_lease_duration_seconds: int = flag(40, "how long the node's Lease holds", 1)
+    node_lease_duration_seconds: int = flag(40, "duration of the node's Lease", 1)
 
-    address: str = flag("0.0.0.0", "where the HTTPS API listens")
+    address: str = flag("0.0.0.0", "IP address on which the HTTPS API listens")
     port: int = flag(10250, "port of the HTTPS API", 0, 65535)
-    healthz_bind_address: str = flag("127.0.0.1", "where /healthz listens")
+    healthz_bind_address: str = flag("127.0.0.1", "IP address on which /healthz listens")
     healthz_port: int = flag(10248, "port of /healthz, 0 for none", 0, 65535)
     read_only_port: int = flag(0, "must be 0: there is no unauthenticated read-only API", 0, 0)
     tls_cert_file: Path | None = flag(None, "the HTTPS API's certificate (default: self-signed in --cert-dir)")
-    tls_private_key_file: Path | None = flag(None, "the key to --tls-cert-file")
+    tls_private_key_file: Path | None = flag(None, "private key for --tls-cert-file")
     handshakes: TlsOptions = DEFAULT_TLS_OPTIONS
-    client_ca_file: Path | None = flag(None, "authority of the client certificates to accept")
+    client_ca_file: Path | None = flag(None, "CA bundle for authenticating client certificates")
     anonymous_auth: bool = flag(False, "let requests without credentials reach authorization as system:anonymous")
-    authentication_token_webhook: bool = flag(True, "ask the apiserver about bearer tokens")
+    authentication_token_webhook: bool = flag(True, "authenticate bearer tokens with the TokenReview API")
 
     container_runtime_endpoint: str = flag("unix:///run/containerd/containerd.sock", "CRI socket of the runtime")
     image_service_endpoint: str = flag("", "CRI socket of the image service (default: the runtime's)")
@@ -78,14 +79,14 @@ class KubeletSettings:
     deleted_volume_retention: float = flag(86_400.0, "how long the data of deleted `standard` volumes are kept")
     cluster_dns: tuple[str, ...] = flag((), "DNS servers of the pods")
     cluster_domain: str = flag("cluster.local", "domain of the cluster's services")
-    cluster_cidr: str = flag("", "addresses of all pods: traffic to them is forwarded")
+    cluster_cidr: str = flag("", "pod CIDR of the cluster; forwarding is allowed for it")
     cni_conf_dir: Path | None = flag(None, "write the bridge network's configuration here once the podCIDR is known")
     network_policy_socket: Path | None = flag(None, "where kube_proxy confirms the NetworkPolicies of new pods")
     pod_cidr: str = flag("", "podCIDR to use without waiting for the apiserver's")
-    pod_log_dir: Path = flag(Path("/var/log/pods"), "where the containers' logs go")
+    pod_log_dir: Path = flag(Path("/var/log/pods"), "directory for container logs")
     #: The directory that /logs/ shows.
     node_logs: Path = Path("/var/log")
-    pod_manifest_path: Path | None = flag(None, "folder of static pods, or the manifest of one")
+    pod_manifest_path: Path | None = flag(None, "directory of static pod manifests, or a single manifest")
     resolv_conf: Path = flag(Path("/etc/resolv.conf"), "the resolver configuration pods with dnsPolicy Default get")
     cgroup_root: str = "kubepods"
     memory_swap_behavior: str = "NoSwap"
@@ -94,22 +95,22 @@ class KubeletSettings:
     image_verification: VerificationPolicy = field(default_factory=VerificationPolicy)
     credential_providers: Mapping[Path, providers.Provider] = field(default_factory=dict)
 
-    max_pods: int = flag(110, "pods this node takes", 0)
-    pods_per_core: int = flag(0, "pods this node takes for each of its CPUs, if that is less, 0 for any number", 0)
+    max_pods: int = flag(110, "maximum number of pods on this node", 0)
+    pods_per_core: int = flag(0, "maximum pods per CPU core, capped by --max-pods; 0 for no limit", 0)
     pod_pids_limit: int | None = None
     seccomp_default: bool = flag(False, "use the seccomp profile RuntimeDefault for containers that specify none")
     protect_kernel_defaults: bool = flag(False, "exit if kernel tunables differ from those that Kubernetes expects")
-    #: The first and the longest, in seconds.
+    #: The initial and maximum CrashLoopBackOff delay, in seconds.
     restart_delays: tuple[float, float] = INITIAL, MAXIMUM
     container_log_max_size: int = 10 << 20
     container_log_max_files: int = flag(5, "log files kept for each container", 2)
     allowed_unsafe_sysctls: tuple[str, ...] = flag(
         (), "namespaced sysctls, or patterns ending in *, that pods may set, too"
     )
-    image_gc_high_threshold: int = flag(85, "disk use in per cent at which unused images are removed", 0, 100)
-    image_gc_low_threshold: int = flag(80, "disk use in per cent at which removing images ends", 0, 100)
-    minimum_image_ttl_duration: float = flag(120.0, "age an unused image must have to be removed")
-    image_maximum_gc_age: float = flag(0.0, "for how long an image may be unused before it is removed, 0 for ever")
+    image_gc_high_threshold: int = flag(85, "disk usage percentage that triggers image GC", 0, 100)
+    image_gc_low_threshold: int = flag(80, "disk usage percentage at which image GC stops", 0, 100)
+    minimum_image_ttl_duration: float = flag(120.0, "minimum age of an unused image before garbage collection")
+    image_maximum_gc_age: float = flag(0.0, "for how long an image may be unused before it is removed, 0: no limit")
     reserved: Mapping[str, str] = field(default_factory=dict)
     evictions: EvictionSettings = field(default_factory=EvictionSettings)
     topology: numa.TopologyManager = field(default_factory=numa.TopologyManager)
@@ -130,40 +131,40 @@ def flags() -> FlagSet:
             kinds[one.type](name, default, about)
         elif about:
             known.string(name, str(default or ""), about)
-    known.string("kubeconfig", "", "how to reach the apiserver; written after --bootstrap-kubeconfig succeeded")
+    known.string("kubeconfig", "", "kubeconfig for the apiserver; written after TLS bootstrapping")
     known.string("hostname-override", "", "the node's name (default: the host's name)")
     known.mapping("node-labels", {}, "labels to register the node with")
     known.strings("register-with-taints", (), "key=value:effect taints to register the node with")
     known.boolean("register-schedulable", True, "register the node as schedulable")
-    known.choice("authorization-mode", "Webhook", ("Webhook",), "who decides about requests: the apiserver")
+    known.choice("authorization-mode", "Webhook", ("Webhook",), "authorize with SubjectAccessReview")
     # Hosts may have swap, both versions of cgroups work, and the kubelet manages them itself.
     component_flags.declare(known, "fail-swap-on fail-cgroupv1", "cgroup-driver")
     config_file.declare(known, CONFIGURATION)
-    known.string("root-dir", "/var/lib/kubelet", "the kubelet's own files: volumes, plugins, pods")
+    known.string("root-dir", "/var/lib/kubelet", "directory for kubelet files: volumes, plugins, pods")
     which = "whether containers may use the host's swap, in proportion to the memory that they request"
     known.choice("memory-swap-behavior", "NoSwap", ("NoSwap", "LimitedSwap"), which)
     known.string("cgroup-root", "", "parent of the kubepods cgroup")
     known.boolean("serialize-image-pulls", True, "pull one image at a time")
-    which = "for which images that are on the node already a pod has to have credentials"
+    which = "when to verify a pod's pull credentials for images that are already on the node"
     policy = NEVER_PRELOADED, POLICIES
     known.choice("image-pull-credentials-verification-policy", *policy, which)
-    about = "which programs to ask for images' credentials: a CredentialProviderConfig, or a folder of them"
+    about = "CredentialProviderConfig file for image credential provider plugins, or a directory of them"
     known.string("image-credential-provider-config", "", about)
-    known.string("image-credential-provider-bin-dir", "", "folder of these programs")
-    allowed = "images that need none, NAME or BEGINNING/*, with such a policy"
+    known.string("image-credential-provider-bin-dir", "", "directory of credential provider plugin binaries")
+    allowed = "images (NAME or PREFIX/*) exempt from verification under NeverVerifyAllowlistedImages"
     known.strings("preloaded-images-verification-allowlist", (), allowed)
-    about = "which NUMA nodes the devices of a container may be near to"
+    about = "how strictly the CPUs and devices of a container are aligned to NUMA nodes"
     known.choice("topology-manager-policy", "none", numa.POLICIES, about)
-    known.choice("cpu-manager-policy", "none", ("none", "static"), "whether containers can have CPUs for themselves")
-    about = "those for the system, instead of cpu in --system-reserved"
+    known.choice("cpu-manager-policy", "none", ("none", "static"), "`static` gives containers exclusive CPUs")
+    about = "CPUs reserved for the system; overrides cpu in --system-reserved"
     known.add(Flag("reserved-cpus", (), about, "0-1,8", cpu_manager.parse_cpuset))
-    known.choice("topology-manager-scope", "container", ("container", "pod"), "whose devices must be near to the same")
+    known.choice("topology-manager-scope", "container", ("container", "pod"), "granularity of NUMA alignment")
     known.mapping("topology-manager-policy-options", {}, f"{numa.CLOSEST}=true, {numa.MAX_NODES_OPTION}=N")
     _limits(known)
-    about = "how long a shutdown of the machine waits for its pods, 0s for not at all"
+    about = "total time for pods to terminate in a graceful node shutdown, 0s to disable"
     known.duration("shutdown-grace-period", 0.0, about)
-    known.duration("shutdown-grace-period-critical-pods", 0.0, "the part of it for critical pods, which end last")
-    about = "instead of both, seconds by the least priority of pods: 0=60,100000=10"
+    known.duration("shutdown-grace-period-critical-pods", 0.0, "part of that period reserved for critical pods")
+    about = "shutdown grace seconds by minimum pod priority, instead of the two periods: 0=60,100000=10"
     known.mapping("shutdown-grace-period-by-pod-priority", {}, about)
     return known
 
@@ -172,23 +173,23 @@ def _limits(known: FlagSet) -> None:
     _, host_pids = process_count()
     known.integer("pod-max-pids", min(POD_MAX_PIDS, host_pids // 2), "PID limit of a pod, -1 for none")
     known.add(Flag("container-log-max-size", 10 << 20, "size at which a log file is rotated", "10Mi", whole))
-    known.mapping("system-reserved", {}, "resources kept for the system, e.g. cpu=200m,memory=150M")
-    known.mapping("kube-reserved", {}, "resources kept for the services of the cluster")
-    known.string("eviction-hard", EVICTION_HARD, "how little may be left before pods are ended at once")
-    known.string("eviction-soft", "", "how little may be left for some time, e.g. nodefs.available<15%")
-    known.mapping("eviction-soft-grace-period", {}, "how long that is, e.g. nodefs.available=2m")
-    known.integer("eviction-max-pod-grace-period", 0, "seconds that a pod gets to end then", 0)
-    beyond = "what has to be free beyond that afterwards, e.g. nodefs.available=1Gi"
+    known.mapping("system-reserved", {}, "resources reserved for the system, e.g. cpu=200m,memory=150M")
+    known.mapping("kube-reserved", {}, "resources reserved for Kubernetes components")
+    known.string("eviction-hard", EVICTION_HARD, "thresholds that trigger immediate pod eviction")
+    known.string("eviction-soft", "", "eviction thresholds with a grace period, e.g. nodefs.available<15%")
+    known.mapping("eviction-soft-grace-period", {}, "grace periods of soft thresholds, e.g. nodefs.available=2m")
+    known.integer("eviction-max-pod-grace-period", 0, "maximum pod grace period for soft eviction, in seconds", 0)
+    beyond = "minimum amount to reclaim beyond an eviction threshold, e.g. nodefs.available=1Gi"
     known.string("eviction-minimum-reclaim", "", beyond)
-    known.duration("eviction-pressure-transition-period", 300.0, "how long the node says that it is short after it was")
+    known.duration("eviction-pressure-transition-period", 300.0, "delay before a pressure condition is cleared")
 
 
 def from_flags(values: Values, hostname: str) -> KubeletSettings:
     """Validates the parsed flags and builds the settings. Raises ValueError that names the flag."""
     if not values["kubeconfig"]:
-        raise ValueError("--kubeconfig is required: the file that says how to reach the apiserver")
+        raise ValueError("--kubeconfig is required: the path of the kubeconfig for the apiserver")
     if bool(values["tls-cert-file"]) != bool(values["tls-private-key-file"]):
-        raise ValueError("--tls-cert-file and --tls-private-key-file belong together; give both or neither")
+        raise ValueError("--tls-cert-file and --tls-private-key-file must be set together")
     allowed_sysctls("", values["allowed-unsafe-sysctls"])  # raises for invalid names
     if values["protect-kernel-defaults"]:
         kernel_defaults.check()
@@ -221,7 +222,7 @@ def from_flags(values: Values, hostname: str) -> KubeletSettings:
             tuple(values["preloaded-images-verification-allowlist"]),
         ),
         credential_providers=providers.from_flags(
-            *(values[f"image-credential-provider-{one}"] for one in ("config", "bin-dir"))
+            values["image-credential-provider-config"], values["image-credential-provider-bin-dir"]
         ),
         parallel_pulls=1 if values["serialize-image-pulls"] else 4,
         reserved=reserved,
@@ -231,10 +232,16 @@ def from_flags(values: Values, hostname: str) -> KubeletSettings:
             max_grace=values["eviction-max-pod-grace-period"],
             lasting=values["eviction-pressure-transition-period"],
         ),
-        topology=numa.from_flags(*(values[f"topology-manager-{one}"] for one in ("policy", "scope", "policy-options"))),
+        topology=numa.from_flags(
+            values["topology-manager-policy"],
+            values["topology-manager-scope"],
+            values["topology-manager-policy-options"],
+        ),
         cpus=cpu_manager.from_flags(values["cpu-manager-policy"], values["reserved-cpus"], reserved.get("cpu", "0")),
         shutdown_periods=shutdown_order.from_flags(
-            *(values[f"shutdown-grace-period{one}"] for one in ("", "-critical-pods", "-by-pod-priority"))
+            values["shutdown-grace-period"],
+            values["shutdown-grace-period-critical-pods"],
+            values["shutdown-grace-period-by-pod-priority"],
         ),
     )
 

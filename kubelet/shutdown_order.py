@@ -8,7 +8,7 @@ from kubelet.pod import Pod
 
 _FLAG = "--shutdown-grace-period"
 
-#: Pairs of the least priority and the seconds for its pods, the lowest first. Empty: nobody waits for pods.
+#: (minimum priority, grace seconds) pairs in ascending order. Empty if graceful node shutdown is disabled.
 Periods = Sequence[tuple[int, int]]
 
 

@@ -38,7 +38,7 @@ async def run(
     try:
         return await NodeStopper(runtime, max_grace, clock, say).stop(await _pods_in_api(kubeconfig, node))
     except CriError as failure:
-        say(f"the container runtime does not list its pods: {failure}")
+        say(f"cannot list pods from the container runtime: {failure}")
         return False
     finally:
         await runtime.close()
@@ -62,7 +62,7 @@ class NodeStopper:
         self._all_stopped = True
 
     def event(self, reference: dict[str, Any], kind: str, reason: str, message: str) -> None:
-        """Prints the Stopper's warnings, which a running kubelet would record as Events."""
+        """Prints the PodStopper's warnings, which a running kubelet would record as Events."""
         if kind == WARNING:
             self._say(f"pod {reference['namespace']}/{reference['name']}: {reason}: {message}")
 

@@ -1,6 +1,6 @@
 """`python -m lab up LAB`, `stop`, `down`, `shell HOST`: a lab whose hosts are network namespaces, without Docker.
 
-`make lab-up HOSTS=namespaces` and its neighbours call it.
+`make lab-up HOSTS=namespaces` and the related targets call it.
 """
 
 import argparse
@@ -23,7 +23,7 @@ def main() -> int:
     missing = [program for program in PROGRAMS if shutil.which(program) is None]
     try:
         if os.geteuid() != 0:
-            raise LabError("hosts are made by root; use sudo")
+            raise LabError("must be run as root; use sudo")
         if missing:
             raise LabError(f"missing on this machine: {', '.join(missing)}; `make setup` installs them")
         if given.action == "shell":

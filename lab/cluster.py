@@ -28,7 +28,7 @@ MANUAL = Path(__file__).parents[1] / "docs" / "masters.md"
 
 
 class Lab:
-    """`folder` holds a state folder for each host. `say` is told each command, and how far it is."""
+    """A multi-host cluster. `directory` holds each host's state directory; `log` receives commands and progress."""
 
     def __init__(self, made: Installation, folder: Path, lan: Lan, say: Callable[[str], object] = print) -> None:
         self.made = made
@@ -68,7 +68,7 @@ class Lab:
         self._say(f"{len(self.hosts)} hosts in {self.lan.net}.0/24: {', '.join(host.name for host in self.hosts)}")
 
     def make(self) -> None:
-        """Starts the first master; the others join it, then the workers."""
+        """Starts the first control-plane node; the others join it, then the workers."""
         self._start_others()
         first, *others = self.masters
         without_pods = ("--no-pods",) if self.made.masters > 1 else ()
@@ -77,10 +77,10 @@ class Lab:
         self._join(self.workers, ())
 
     def bring_back(self) -> None:
-        """Starts all hosts with what they have on disk; every address may be another one."""
+        """Restarts all hosts from their state on disk; their IPs may have changed."""
         self._start_others(have_moved=True)
         if self.stores:
-            # Which addresses its members have now, as docs/store-operations.md says.
+            # Update the members' peer URLs, as described in docs/store-operations.md.
             for line in self._ask_store("member", "list").splitlines():
                 identifier, _, name, url, *_ = line.split(", ")
                 (member,) = (host for host in self.stores if host.name == name)
@@ -102,7 +102,7 @@ class Lab:
         self.cut_cables()
 
     def remove(self) -> None:
-        """Ends all that runs on the hosts, and deletes their folders."""
+        """Stops all processes on the hosts and deletes their directories."""
         with_pods = [*self.workers, *(self.masters if self.made.masters == 1 else ())]
         with ThreadPoolExecutor() as pool:  # Containers leave mounts and control groups.
             list(pool.map(lambda host: host.skiff("delete", "--yes", "--grace-period=0", check=False), with_pods))
@@ -117,7 +117,7 @@ class Lab:
         disconnect(self.hosts)
 
     def write_kubeconfig(self, path: Path) -> None:
-        """The admin's, for whoever reaches the hosts."""
+        """Writes an admin kubeconfig that points to `api_host`."""
         config: dict[str, Any] = yaml.safe_load((self.masters[0].kubeconfigs / "admin.conf").read_text())
         (cluster,) = config["clusters"]
         cluster["cluster"] |= {"server": f"https://{self.entrance.address}:6443", "tls-server-name": SERVER_NAME}
@@ -129,14 +129,14 @@ class Lab:
         return f"--etcd-servers={store.urls(self.stores)}", f"--etcd-certificates={self.certificates}"
 
     def _start_others(self, have_moved: bool = False) -> None:
-        """The hosts beside the cluster's own."""
+        """Starts the external etcd members and the load balancer."""
         if self.stores:
             store.make_certificates(self.certificates, self.stores)
         for host in self.stores:
             store.start(host, self.certificates, self.stores, self.made.program, have_moved)
-            self._say(f"{host.name} runs a member of the store")
+            self._say(f"{host.name} runs an etcd member")
         for host in self.of("balancer"):
-            # With the manual's example, and the addresses of the masters.
+            # Uses the documentation's example with the IPs of the control-plane nodes.
             example = re.search(r"\n( {4}defaults\n.*?)\n\n", MANUAL.read_text(), re.DOTALL)
             assert example is not None, f"{MANUAL} has no example that begins with `defaults`"
             lines = [line for line in textwrap.dedent(example[1]).splitlines() if not line.startswith("  server ")]
@@ -145,10 +145,10 @@ class Lab:
             file = host.folder / "haproxy.cfg"
             file.write_text("\n".join([*lines, ""]))
             host.start("haproxy", "haproxy", "-db", "-f", file)
-            self._say(f"{host.name} leads to the masters")
+            self._say(f"{host.name} load-balances the control-plane nodes")
 
     def _ask_store(self, *words: str) -> str:
-        """Waits until the store has a leader."""
+        """Runs etcdctl, retrying until etcd has a leader."""
         for _ in range(STORE_TRIES):
             with suppress(subprocess.CalledProcessError):
                 return store.etcdctl(self.certificates, self.stores, *words)
@@ -163,13 +163,13 @@ class Lab:
             list(pool.map(lambda host: self._skiff(host, *words, *more), hosts))
 
     def _skiff(self, host: Host, *words: str) -> str:
-        """Returns what the command prints."""
+        """Runs `skiff` on a host and returns its stdout."""
         shown = ["…" if before in SECRET else word for before, word in zip(("", *words), words, strict=False)]
         self._say(f"{host.name}# skiff {' '.join(shown)}")
         began = time.monotonic()
         done = host.skiff(*words, check=False)
         if done.returncode and words[0] in ("up", "join") and (host.folder / "cluster.json").exists():
-            # On a busy machine services take longer than one call waits for them.
+            # On a busy machine, components may take longer to start than one call waits.
             done = host.skiff("up", "--no-kubeconfig")
         elif done.returncode:
             raise RuntimeError(f"{host.name}: {done.stderr.strip()}")

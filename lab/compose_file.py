@@ -13,7 +13,7 @@ from lab.installations import Installation, installation, net, numbers
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 WORK = f"{ROOT}/build/lab"
 #: For hosts that forbid `privileged`, e.g. because CAP_SYS_RESOURCE is out of their bounds. The paths of /proc and /sys
-#: that docker hides are opened by the image's start script: compose 1.29 has no word for it.
+#: that docker hides are opened by the image's start script: compose 1.29 has no option for it.
 CONFINED = {
     "privileged": False,
     "cap_add": ["ALL"],
@@ -67,7 +67,7 @@ def service(name: str, address: str, made: Installation, found: dict[str, str]) 
         environment = {"STORE_ADDRESS": address, "STORE_MEMBERS": members, "STORE_PROGRAM": made.program}
         return common | {"command": ["store"], "environment": environment}
     if name not in ("control-plane", "master-1"):
-        return common | {"command": ["joins"]}  # A worker or a further master: compose.sh runs `skiff join` in it.
+        return common | {"command": ["joins"]}  # compose.sh runs `skiff join` on all other nodes.
     flags = ["--apiserver-name", name]
     if stores:
         urls = ",".join(f"https://{at}:2379" for at in stores.values())

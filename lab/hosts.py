@@ -1,8 +1,8 @@
-"""Hosts that are network namespaces on one bridge, each with a name and a state folder of its own.
+"""Hosts that are network namespaces on one bridge, each with a name and a state directory of its own.
 
 master-1, worker-1, … ── eth0 ── bridge0 ── skiff-lab ── this machine, if it is connected
 
-They share this machine's programs, files and processes, so `skiff` runs on them as it is.
+They share this machine's binaries, files and processes, so `skiff` runs on them as it is.
 """
 
 import contextlib
@@ -26,7 +26,7 @@ from skiff.cluster.supervisor import launch, status
 SKIFF = Path(sys.executable).with_name("skiff")
 #: Gives a process, and all that it starts, a host name of its own.
 NAMED = 'echo "$0" > /proc/sys/kernel/hostname && exec "$@"'
-#: This machine's end of the cable, and the last number of its address.
+#: This machine's end of the veth pair, and the last octet of its address.
 CABLE, OWN_NUMBER = "skiff-lab", 254
 PATIENCE_SECONDS = 30.0
 #: `skiff up` itself gives up earlier, if the machine is not very busy.
@@ -39,7 +39,7 @@ def ip(words: str, check: bool = True) -> None:
 
 @dataclass(frozen=True)
 class Lan:
-    """`name` begins the names of all its namespaces, `net` are the first three numbers of its addresses."""
+    """A lab's network. `name` is the prefix of its namespaces; `net` is the first three octets of its addresses."""
 
     name: str
     net: str
@@ -51,7 +51,7 @@ class Lan:
 
 @dataclass(frozen=True)
 class Host:
-    """`number` is the last part of the host's address."""
+    """A host in its own network namespace. `number` is the last octet of its address."""
 
     name: str
     number: int
@@ -71,7 +71,7 @@ class Host:
         return self.folder / "kubeconfig"
 
     def command(self, *words: str | Path) -> list[str]:
-        """Becomes the program that `words` name, as the same process."""
+        """Returns a command line that execs `args` on this host."""
         records = f"SKIFF_HOST_RECORD_DIR={self.folder.parent / 'host-records'}"
         own = ["env", f"SKIFF_STATE_DIR={self.folder}", records, "nsenter", f"--net=/run/netns/{self.namespace}"]
         return [*own, "unshare", "--uts", "sh", "-c", NAMED, self.name, *map(str, words)]
@@ -94,7 +94,7 @@ class Host:
         return replace(self, number=number)
 
     def start(self, program: str, *words: str | Path) -> None:
-        """In the background, beyond the end of this process. `program` names its log and the note of its process."""
+        """Starts a detached background process. `name` is used for its log and pid files."""
         self.folder.mkdir(parents=True, exist_ok=True)
         with (self.folder / f"{program}.log").open("ab") as log:
             pid = subprocess.Popen(
@@ -103,7 +103,7 @@ class Host:
         (self.folder / f"{program}.pid").write_text(f"{pid} {start_ticks(pid)}")
 
     def end(self, program: str, how: signal.Signals = signal.SIGTERM) -> None:
-        """Ends what `start` has started, and waits for it."""
+        """Stops a process that `start` has started, and waits for it to exit."""
         try:
             pid, began = (self.folder / f"{program}.pid").read_text().split()
         except (FileNotFoundError, ValueError):
@@ -120,7 +120,7 @@ class Host:
         cut_power(self.folder)
 
     def pids(self) -> dict[str, int]:
-        """The process ids of the services, by name."""
+        """The process ids of the components, by name."""
         return {process.name: process.pid for process in status.processes(Layout.of(self.folder).status)}
 
     def logs(self) -> str:
@@ -129,9 +129,9 @@ class Host:
 
 
 def cut_power(folder: Path) -> None:
-    """SIGKILL to the supervisor of a state folder, to every service, and to every container.
+    """Simulates a power loss: kills the supervisor of a state directory, every component and every container.
 
-    The notes in the folder may be older than this machine's last start: other processes may have their numbers now.
+    Recorded PIDs may predate the last reboot and belong to other processes by now.
     """
     layout = Layout.of(folder)
     services = [one.pid for one in status.processes(layout.status) if status.is_running(one.pid, one.argv)]
@@ -174,7 +174,7 @@ def connect(hosts: Sequence[Host], to_this_machine: bool = False) -> None:
         ip(f"-n {bridge} link set outside master bridge0 up")
         ip(f"address add {lan.net}.{OWN_NUMBER}/24 dev {CABLE}")
         ip(f"link set {CABLE} up")
-        # Hosts reach what this machine reaches, by its address: pods pull images.
+        # NAT through this machine, so that the hosts can pull images.
         Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
         away = f'ip saddr {lan.net}.0/24 oifname != "{CABLE}" masquerade'
         chain = f"chain out {{ type nat hook postrouting priority srcnat; {away}; }}"
@@ -188,14 +188,16 @@ def disconnect(hosts: Sequence[Host]) -> None:
 
 
 def leave_this_machine() -> None:
-    """Takes back what `connect` has changed here, but for net.ipv4.ip_forward, which others may need by now."""
+    """Reverts what `connect` has changed on this machine, except net.ipv4.ip_forward, which others may need by now."""
     ip(f"link delete {CABLE}", check=False)
     subprocess.run(["nft", "delete", "table", "ip", CABLE], check=False, capture_output=True)
     _pass_firewall("-D")
 
 
 def _pass_firewall(change: str) -> None:
-    """Docker, for example, has the firewall drop what it does not know."""
+    """Inserts (-I) or deletes (-D) rules that accept the lab's traffic, which Docker's firewall, for one, would
+    drop.
+    """
     for direction in ("-i", "-o") if shutil.which("iptables") else ():
         rule = ["iptables", "-w", change, "FORWARD", direction, CABLE, "-j", "ACCEPT"]
         subprocess.run(rule, check=False, capture_output=True)

@@ -3,15 +3,18 @@
 import os
 from dataclasses import dataclass, replace
 
-#: The first three numbers of all addresses.
+#: The first three octets of all addresses.
 DEFAULT_NET = "10.91.7"
-#: Their addresses end with 100 and more, that of this machine with 254.
+#: Workers' last octets start at 100; this machine has 254.
 MOST_WORKERS = 150
 
 
 @dataclass(frozen=True)
 class Installation:
-    """`stores` are hosts of an outside store, run by `program`; without any, each master has a store of its own."""
+    """A lab's topology.
+
+    `etcd_hosts` counts external etcd members, run by `etcd_binary`; with 0, etcd is stacked on the control-plane nodes.
+    """
 
     masters: int = 1
     stores: int = 0
@@ -30,11 +33,11 @@ INSTALLATIONS = {
 
 
 def installation(name: str, workers: str = "") -> Installation:
-    """`workers` is another number of them, as the user gave it. Raises ValueError with a sentence."""
+    """Returns the named topology; `workers` overrides its number of workers. Raises ValueError for invalid input."""
     if name not in INSTALLATIONS:
-        raise ValueError(f"there is no lab '{name}'; there are: {', '.join(INSTALLATIONS)}")
+        raise ValueError(f"unknown lab '{name}'; available: {', '.join(INSTALLATIONS)}")
     if workers and not workers.isdecimal():
-        raise ValueError(f"WORKERS={workers} is no number")
+        raise ValueError(f"WORKERS={workers} is not a number")
     if workers and int(workers) > MOST_WORKERS:
         raise ValueError(f"WORKERS={workers}: a lab has addresses for {MOST_WORKERS}")
     found = INSTALLATIONS[name]
@@ -42,7 +45,7 @@ def installation(name: str, workers: str = "") -> Installation:
 
 
 def numbers(made: Installation) -> dict[str, int]:
-    """The last number of each host's address, by its name. Hosts of a kind have neighbouring addresses."""
+    """Returns the last octet of each host's address, by host name."""
     kinds = {
         10: ["control-plane"] if made.masters == 1 else [f"master-{n}" for n in range(1, made.masters + 1)],
         20: [f"store-{n}" for n in range(1, made.stores + 1)],

@@ -1,4 +1,4 @@
-"""The lab of this machine: there is one whose hosts are network namespaces, in a folder of its own."""
+"""Starts, stops and removes this machine's single lab of network namespaces."""
 
 import fcntl
 import json
@@ -24,7 +24,7 @@ DOWN = "`make lab-down HOSTS=namespaces`"
 
 
 class LabError(Exception):
-    """One sentence that says what to do."""
+    """An error for the user; the message says what to do."""
 
 
 def progress() -> Callable[[str], None]:
@@ -55,12 +55,12 @@ def start_command() -> str:
 
 @contextmanager
 def alone() -> Iterator[None]:
-    """Raises Refusal while another command starts, stops or removes the lab: it would take its hosts away."""
+    """Holds the lab's lock. Raises LabError if another command is starting, stopping or removing the lab."""
     with LOCK.open("w") as file:
         try:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            raise LabError("another command starts or stops the lab; wait for its end") from None
+            raise LabError("another command is starting or stopping the lab; wait for it to finish") from None
         yield
 
 
@@ -71,16 +71,19 @@ def up(name: str, workers: str) -> None:
         leave_this_machine()
         there = None
     if there is not None and there[0].made != made:
-        raise LabError(f"another lab is here; `{start_command()}` starts it, {DOWN} removes it")
+        raise LabError(f"another lab already exists; `{start_command()}` starts it, {DOWN} removes it")
     if is_running():
-        raise LabError("this lab is up; `make lab-stop` stops it")
+        raise LabError("this lab is already running; `make lab-stop` stops it")
     if f"{net()}." in subprocess.run(["ip", "route"], check=True, capture_output=True, text=True).stdout:
         raise LabError(f"this machine has a route to {net()}.0 already; choose another network, e.g. LAB_NET=10.92.1")
     STATE.mkdir(parents=True, exist_ok=True)
     note(name, workers, net(), there is not None)
     lab = Lab(made, STATE, Lan(CABLE, net()), progress())
     lab.connect(to_this_machine=True)
-    lab.make() if there is None else lab.bring_back()
+    if there is None:
+        lab.make()
+    else:
+        lab.bring_back()
     note(name, workers, net(), True)
     lab.write_kubeconfig(KUBECONFIG)
     say_what_next(lab)
@@ -113,7 +116,7 @@ def present() -> Lab:
 
 
 def stop() -> None:
-    """Keeps what the hosts have on disk."""
+    """Stops the lab and keeps its state on disk."""
     lab = present()
     if is_running():
         lab.stop()
@@ -128,10 +131,10 @@ def down() -> None:
 
 
 def shell(name: str) -> None:
-    """Becomes a shell on this host."""
+    """Replaces this process with a shell on the named host."""
     hosts: dict[str, Host] = {host.name: host for host in present().hosts}
     if name not in hosts:
-        raise LabError(f"there is no host '{name}'; there are: {', '.join(hosts)}")
+        raise LabError(f"unknown host '{name}'; available: {', '.join(hosts)}")
     if not is_running():
         raise LabError(f"the lab is off; `{start_command()}` starts it")
     programs = f"{Path(sys.executable).parent}:{os.environ['PATH']}"

@@ -1,4 +1,4 @@
-"""A store outside the masters: members on their own hosts, with the certificates from `skiff certs store`."""
+"""An external etcd cluster: members on their own hosts, with certificates from `skiff certs store`."""
 
 import subprocess
 import sys
@@ -9,22 +9,23 @@ from lab.hosts import SKIFF, Host
 
 
 def make_certificates(folder: Path, hosts: Sequence[Host]) -> None:
-    """For the hosts' present addresses; earlier certificates and the authority stay."""
+    """Issues certificates for the hosts' current IPs; existing certificates and the CA are kept."""
     addresses = [host.address for host in hosts]
     subprocess.run([SKIFF, "certs", "store", folder, *addresses], check=True, capture_output=True)
 
 
 def urls(members: Sequence[Host]) -> str:
-    """What masters call the store."""
+    """Returns the value for --etcd-servers."""
     return ",".join(f"https://{host.address}:2379" for host in members)
 
 
 def start(
     host: Host, certificates: Path, members: Sequence[Host], program: str = "skiff", have_moved: bool = False
 ) -> None:
-    """Starts the member `etcd` on this host, anew or with the data that it has.
+    """Starts an etcd member on the host, with its existing data if any.
 
-    `program` is `skiff` for our own store, or `etcd`, which cannot find members that `have_moved` while all were off.
+    `binary` is `skiff` for our own datastore, or `etcd`, which cannot find members that `have_moved` while all were
+    stopped.
     """
     own, ca = certificates / host.address, certificates / "ca.crt"
     client, peer = f"https://{host.address}:2379", f"https://{host.address}:2380"

@@ -22,7 +22,7 @@ PROGRAM = "scheduler"
 def flags() -> FlagSet:
     found = FlagSet(PROGRAM, "assigns pods to nodes")
     add_common_flags(found, 10259, "kube-scheduler")
-    found.string("scheduler-name", "default-scheduler", "Pods with this spec.schedulerName are ours, without --config.")
+    found.string("scheduler-name", "default-scheduler", "The spec.schedulerName to handle, unless --config is set.")
     config_file.declare(found, Path(__file__).with_name("config.yaml"), lazily("scheduler.configuration"))
     return found
 

@@ -15,9 +15,9 @@ from scheduler.views import Pod
 
 log = logging.getLogger(__name__)
 
-#: At most so many reports are being written, each on its own connection. Bindings, which matter more, get more.
+#: The most concurrent condition writes, each on its own connection. Bindings matter more and have a higher limit.
 MAX_REPORTING = 8
-#: Room is made for so many pods at a time, and for each of them so many victims are deleted at a time.
+#: The most concurrent preemptions, and the most concurrent victim deletions of each.
 MAX_PREEMPTING, MAX_VICTIMS = 32, 4
 
 
@@ -30,7 +30,7 @@ class PodConditionWriter:
         self._cluster = cluster
         self._clock = clock
         self._waiting: dict[str, tuple[Pod, str, str]] = {}
-        #: UIDs of the pods whose reports are being written.
+        #: UIDs of the pods whose conditions are being written.
         self._writing: set[str] = set()
 
     def put(self, pod: Pod, message: str, reason: str = "Unschedulable") -> None:
@@ -54,7 +54,7 @@ class PodConditionWriter:
         try:
             await self._cluster.mark_unschedulable(pod, message, self._clock.now(), reason)
         except failures() as error:
-            log.debug("what keeps %s waiting could not be written: %s", pod.key, error)
+            log.debug("failed to update the PodScheduled condition of %s: %s", pod.key, error)
         finally:
             self._writing.discard(pod.metadata.uid)
             self._start()
@@ -63,7 +63,7 @@ class PodConditionWriter:
 class PreemptionExecutor:
     """Writes nominatedNodeName and deletes preemption victims.
 
-    `nominated` maps pod UIDs to nominations. `failed` is called when a pod loses its nomination because preemption
+    `nominated` maps pod UIDs to nominations. `on_failure` is called when a pod loses its nomination because preemption
     failed.
     """
 
@@ -77,9 +77,11 @@ class PreemptionExecutor:
         self._slots = asyncio.Semaphore(MAX_PREEMPTING)
 
     def put(self, pod: Pod, chosen: Preemption | None, losers: Sequence[Pod]) -> None:
-        """Starts to clear the nominations of `losers`, and to delete the victims if `pod` is still nominated then."""
+        """In the background, clears the nominations of `displaced`, and deletes the victims if `pod` is still
+        nominated.
+        """
         nomination = self._nominated.get(pod.metadata.uid)
-        spawn(self._make_room(pod, nomination, chosen, losers), f"make room for {pod.key}")
+        spawn(self._make_room(pod, nomination, chosen, losers), f"preempt for {pod.key}")
 
     async def _make_room(
         self, pod: Pod, nomination: Nomination | None, chosen: Preemption | None, losers: Sequence[Pod]
@@ -95,12 +97,12 @@ class PreemptionExecutor:
                     await self._cluster.nominate(pod, chosen.node)
                     await for_each(chosen.victims, lambda one: self._evict(one.pod, pod, chosen.node), MAX_VICTIMS)
             except failures() as error:
-                log.debug("no room could be made for %s: %s", pod.key, error)
+                log.debug("preemption failed for %s: %s", pod.key, error)
                 if nomination is not None and self._nominated.get(uid) is nomination:
                     del self._nominated[uid]  # perhaps no victim was deleted: start anew
                     self._failed()
 
     async def _evict(self, victim: Pod, by: Pod, node: str) -> None:
-        with tolerate(404):  # it has ended by itself
+        with tolerate(404):  # already deleted
             await self._cluster.evict(victim, by, self._clock.now())
             self._cluster.event(victim, "Normal", "Preempted", f"Preempted by pod {by.metadata.uid} on node {node}", by)

@@ -1,4 +1,4 @@
-"""What the scheduler writes: bindings, the PodScheduled condition of unschedulable pods, events."""
+"""The scheduler's API writes: bindings, the PodScheduled condition of unschedulable pods, and events."""
 
 from collections.abc import Mapping, Sequence
 
@@ -15,7 +15,7 @@ from scheduler.devices.state import Reservation
 from scheduler.storage import ClaimBinding
 from scheduler.views import Pod
 
-#: What upstream's scheduler was doing, by the reason of its event.
+#: The `action` of each event reason, as in upstream.
 ACTIONS = {
     "BindingConditionsPending": "Scheduling",
     "FailedScheduling": "Scheduling",
@@ -28,7 +28,7 @@ class SchedulerClient:
     """The scheduler's API calls. They raise StatusError, or httpx.HTTPError if the apiserver is unreachable."""
 
     def __init__(self, client: RestClient, recorders: Mapping[str, SeriesRecorder]) -> None:
-        """`recorders`: by the `spec.schedulerName` of the pods for which it does something."""
+        """`recorders` are keyed by `spec.schedulerName`."""
         self._client = client
         self._recorders = recorders
 

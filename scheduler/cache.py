@@ -32,13 +32,13 @@ class Cache:
     table: NodeTable = field(default_factory=NodeTable)
     placed: dict[str, tuple[str, PodInfo]] = field(default_factory=dict)  # pod uid -> (node name, pod)
     assumed: set[str] = field(default_factory=set)  # uids whose binding the watch has not shown yet
-    on_node: dict[str, dict[str, PodInfo]] = field(default_factory=dict)  # node name -> uid -> pod; also unknown nodes
+    on_node: dict[str, dict[str, PodInfo]] = field(default_factory=dict)  # node -> uid -> pod; also unknown nodes
     nominated: dict[str, Nomination] = field(default_factory=dict)  # by the uid of a pod that has no node yet
     users: Counter[str] = field(default_factory=Counter)  # claim key -> how many placed pods use it
     claims_on: Counter[str] = field(default_factory=Counter)  # node name -> how many claims its pods name
     tallies: PodCounts = field(init=False)
     _labelled: dict[tuple[str, str], set[str]] = field(default_factory=dict)  # label -> uids of placed pods
-    _expected: list[Nomination] = field(default_factory=list)  # those that `nominated_counted` counts now
+    _expected: list[Nomination] = field(default_factory=list)  # added by `with_nominated_pods`
 
     def __post_init__(self) -> None:
         self.tallies = PodCounts(self.table, self._candidates)
@@ -167,9 +167,9 @@ class Cache:
 
 
 def _counted(pod: PodInfo) -> tuple[object, ...]:
-    """The parts of a placed pod that the table and the tallies count, and that can change."""
+    """Returns the mutable fields of a placed pod that the node table and the pod counts depend on."""
     meta, spec = pod.pod.metadata, pod.pod.spec
-    # While a pod is resized, what it still has counts, too. For all others, a new status costs no addition.
+    # During an in-place resize, the resources in the status count too. Other pods skip summing their requests.
     is_resized = spec.resources is not None or pod.pod.status.containerStatuses
     room = spec.containers, spec.initContainers, spec.resources, spec.overhead
     return room, (pod.requests, pod.weighed) if is_resized else None, meta.labels, meta.deletionTimestamp is None

@@ -19,7 +19,8 @@ def read(config: Obj, known: Obj) -> tuple[ProfileConfigs, tuple[float, float], 
     except (ValueError, KubeConfigError) as error:
         raise ValueError(f"extenders: {error}") from error
     managed = [one for extender in config["extenders"] for one in extender["managedResources"]]
-    theirs = {"ignoredResources": names} if (names := [x["name"] for x in managed if x["ignoredByScheduler"]]) else {}
+    names = [resource["name"] for resource in managed if resource["ignoredByScheduler"]]
+    theirs = {"ignoredResources": names} if names else {}
     chosen: dict[str, ProfileConfig] = {}
     if not config["profiles"]:
         chosen["default-scheduler"] = ProfileConfig(arguments={"NodeResourcesFit": theirs})
@@ -29,7 +30,7 @@ def read(config: Obj, known: Obj) -> tuple[ProfileConfigs, tuple[float, float], 
         if not name:
             raise ValueError(f"{place}.schedulerName: Required value")
         args = {}
-        for plugin, schema in known["arguments"].items():  # upstream ignores what is for others
+        for plugin, schema in known["arguments"].items():  # upstream ignores args of unknown plugins
             args[plugin] = validate_config(given.get(plugin, {}), schema, f"{place}.pluginConfig: {plugin}: ")
         args["NodeResourcesFit"] |= theirs
         enabled = {point: _enabled(profile["plugins"], point, known, place) for point in profile["plugins"]}
@@ -48,11 +49,13 @@ def _enabled(sets: Obj, point: str, known: Obj, place: str) -> dict[str, int]:
     defaults belong, then the others of the point.
     """
     points = {**known["plugins"], **known["others"]}
-    own, many = ({one["name"]: one["weight"] or 1 for one in sets[at]["enabled"]} for at in (point, "multiPoint"))
-    off, off_here = ({one["name"] for one in sets[at]["disabled"]} for at in ("multiPoint", point))
+    own = {plugin["name"]: plugin["weight"] or 1 for plugin in sets[point]["enabled"]}
+    many = {plugin["name"]: plugin["weight"] or 1 for plugin in sets["multiPoint"]["enabled"]}
+    off = {plugin["name"] for plugin in sets["multiPoint"]["disabled"]}
+    off_here = {plugin["name"] for plugin in sets[point]["disabled"]}
     for name in {**many, **own}:
         if name not in points or (name in own and point not in (*points[name], "multiPoint")):
-            raise ValueError(f"{place}.plugins.{point}: there is no plugin {name} for it")
+            raise ValueError(f"{place}.plugins.{point}: plugin {name} does not exist for this extension point")
     if "*" in off_here:
         return own
     many = {name: SCORES.get(name, 1) for name in known["plugins"] if not off & {name, "*"}} | many

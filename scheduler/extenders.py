@@ -52,7 +52,7 @@ class ExtenderResult:
 
     def filter(self, pod: PodInfo, table: NodeTable) -> FilterResult:
         reasons: dict[str, Mask] = {}
-        for node in table.rows.keys() & self._refused:  # a node may have gone while an extender was asked
+        for node in table.rows.keys() & self._refused:  # a node may have been deleted during the call
             reasons.setdefault(self._refused[node], np.zeros(table.size, dtype=np.bool_))[table.rows[node]] = True
         return FilterResult(reasons)
 
@@ -82,7 +82,7 @@ class Extender:
         return bool(self.said[verb]) and (not self._managed or not self._managed.isdisjoint(requested))
 
     async def ask(self, verb: str, body: Obj, read: Callable[[Any], T]) -> T:
-        """Calls the extender and returns its response, parsed by `read` with lower-cased keys. Raises ExtenderError."""
+        """Calls the extender and passes its response, with lower-cased keys, to `parse`. Raises ExtenderError."""
         action, head = self.said[verb], {"Content-Type": "application/json"}
         url = f"{self.said['urlPrefix'].rstrip('/')}/{action}"
         try:
@@ -102,7 +102,7 @@ class Extender:
         except TimeoutError:
             raise ExtenderError(f'Post "{url}": context deadline exceeded') from None
         except (AttributeError, KeyError, TypeError) as error:
-            raise ExtenderError(f'Post "{url}": the answer has another form: {error!r}') from error
+            raise ExtenderError(f'Post "{url}": malformed response: {error!r}') from error
         except failures(ValueError) as error:
             raise ExtenderError(f'Post "{url}": {error}') from error
         raise ExtenderError(f"failed {action} with extender at URL {url}, code {code}")
@@ -115,7 +115,7 @@ class Extender:
         except ExtenderError as error:
             if not self.said["ignorable"]:
                 raise
-            log.info("an ignorable extender is left out: %s", error)
+            log.info("skipping ignorable extender: %s", error)
 
 
 class Extenders:
@@ -151,7 +151,7 @@ class Extenders:
             if names is None:
                 names = [node["metadata"]["name"] for node in answer.get("nodes", {}).get("items", ())]
             if unknown := set(names).difference(kept):
-                raise ExtenderError(f'an extender lets the node "{min(unknown)}" pass, about which it was not asked')
+                raise ExtenderError(f'extender returned the node "{min(unknown)}", which was not in the request')
             failed.update(answer.get("failednodes", {}))
             unresolvable.update(answer.get("failedandunresolvablenodes", {}))
             return list(names)
@@ -170,7 +170,7 @@ class Extenders:
                     )
                     scores = {node: score + factor * given.get(node, 0) for node, score in scores.items()}
                 except ExtenderError as error:
-                    log.info("an extender gives no scores: %s", error)
+                    log.info("extender failed to prioritize nodes: %s", error)
         rejected = {node: unresolvable.get(node, failed.get(node, "")) for node in table.rows if node not in scores}
         for_ever = {node: "" for node in rejected.keys() & nodes if node in unresolvable or node not in failed}
         return ExtenderResult(rejected, scores), ExtenderResult(for_ever, {})
@@ -226,7 +226,7 @@ def _pem(tls: Obj, name: str) -> bytes | None:
 
 
 def _lowered(value: Any) -> Any:
-    """With the names of all fields in lower case, as names of nodes are, and without those that are null."""
+    """Recursively lower-cases keys and drops null values. Node names are lower case already."""
     if isinstance(value, list):
         return [_lowered(one) for one in value]
     if isinstance(value, dict):

@@ -17,9 +17,9 @@ T = TypeVar("T", bound=Hashable)
 HostPort = tuple[str, str, int]
 ABSENT = -1
 GROWTH = 64
-#: So many changes of usage are kept.
+#: The maximum length of the usage change log.
 MAX_USAGE_CHANGES = 10_000
-#: With more different labels or taints than this, those of nodes that are gone are forgotten.
+#: Above this many interned labels and taints, those of deleted nodes are dropped.
 MIN_COMPACTION_SIZE = 1000
 
 
@@ -54,7 +54,7 @@ class NodeTable:
         self.unschedulable: Mask = np.zeros(0, dtype=np.bool_)
         self.allocatable: dict[str, Ints] = {}
         self.requested: dict[str, Ints] = {}
-        self.weighed: dict[str, Ints] = {}  # requests with a weight for unnamed ones, for scores
+        self.weighed: dict[str, Ints] = {}  # with defaults for unset requests, for scoring
         self.pod_count: Ints = np.zeros(0, dtype=np.int64)
         self.labels: dict[str, Ints] = {}
         self.values: Interner[str] = Interner()
@@ -177,7 +177,7 @@ class NodeTable:
             self.labels[name] = np.concatenate([column, np.full(grow, ABSENT, dtype=np.int64)])
 
     def _compact_interners(self) -> None:
-        """Every node has labels of its own, such as its name, and an autoscaler adds taints with the time."""
+        """Drops unused interned values: each node has unique labels, and autoscalers add taints with timestamps."""
         words, taints = self.values.words, self.taints.words
         self.values, self.taints = Interner(), Interner(())
         for key, column in list(self.labels.items()):

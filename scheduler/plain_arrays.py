@@ -27,11 +27,11 @@ bool_, int64, float64 = bool, int, float
 
 @cache
 def _numpy() -> Any:
-    """None if it is not installed."""
+    """Imports numpy, or returns None if it is not installed."""
     try:
         return importlib.import_module("numpy")
     except ImportError:
-        logger.warning("without numpy, decisions take long with more than %d nodes: pip install numpy", SMALL)
+        logger.warning("without numpy, scheduling is slow with more than %d nodes: pip install numpy", SMALL)
         return None
 
 

@@ -18,7 +18,7 @@ from scheduler.selectors import exact_labels
 from scheduler.views import PodTerm
 
 T = TypeVar("T")
-#: The number of questions with stored counts; the least recently used is dropped first.
+#: Size of the LRU cache of query results.
 MAX_CACHED_QUERIES = 512
 
 
@@ -76,7 +76,7 @@ class PodCounts:
     """Incrementally updated per-node counts of matching pods and of affinity terms."""
 
     def __init__(self, table: NodeTable, placed: Callable[[PodQuery], Iterable[tuple[str, PodInfo]]]) -> None:
-        """`placed` yields the pods that may match a new question, with the names of their nodes."""
+        """`placed` yields the pods that may match a new query, with the names of their nodes."""
         self._table = table
         self._placed = placed
         self._answers: LabelIndex[tuple[PodQuery, Ints]] = LabelIndex()

@@ -10,7 +10,7 @@ import msgspec
 from scheduler import requests
 from scheduler.views import Affinity, Pod, PodTerm
 
-#: Instead of a weight for a pod's required affinity, which counts for others as InterPodAffinity's arguments say.
+#: Placeholder weight of a required affinity term, which InterPodAffinity replaces with hardPodAffinityWeight.
 HARD = inf
 
 
@@ -36,6 +36,7 @@ class PodInfo:
 
     @cached_property
     def weighed(self) -> dict[str, int]:
+        """The requests with defaults for containers that set none, for scoring."""
         return requests.of_pod(self.pod, requests.DEFAULT_REQUESTS)
 
     @cached_property

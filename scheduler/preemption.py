@@ -22,7 +22,7 @@ from scheduler.plugins.topology_spread import UNLABELLED
 from scheduler.pod_info import PodInfo
 from scheduler.views import Budget
 
-#: The PodDisruptionBudgets of a namespace.
+#: Returns the PodDisruptionBudgets of a namespace.
 Budgets = Callable[[str], Sequence[Budget]]
 #: Makes every priority positive, so that each further victim counts.
 _SHIFT = 2**31
@@ -50,7 +50,7 @@ def ineligibility_reason(pod: PodInfo, cache: Cache, profile: Profile) -> str:
     if row is None or not _may_help(pod, cache.table, profile)[row]:
         return ""
     there = cache.on_node.get(nominated, {}).values()
-    # Those that were deleted already count, which the watch may not show yet.
+    # Victims count as terminating even before the watch shows their deletion.
     is_new = nomination is not None and not nomination.victims.isdisjoint(cache.placed)
     ending = (one.pod for one in there if one.priority < pod.priority and one.pod.metadata.deletionTimestamp)
     marks = ((one.type, one.status, one.reason) for other in ending for one in other.status.conditions)
@@ -120,7 +120,7 @@ def _may_help(pod: PodInfo, table: NodeTable, profile: Profile) -> Mask:
 def _select_victims(
     node: str, pod: PodInfo, lower: list[PodInfo], cache: Cache, profile: Profile, budgets: Budgets
 ) -> Preemption | Sequence[str]:
-    """Why the pod would not fit without all of `lower`, or which of them have to go."""
+    """Returns the victims among `lower_priority`, or the reasons why the pod does not fit even without them all."""
     confirmed = [other.uid for other in lower if other.uid not in cache.assumed]
     for other in lower:
         cache.remove_pod(other.uid)
@@ -144,7 +144,7 @@ def _select_victims(
 
 
 def _protected(pods: Sequence[PodInfo], budgets: Budgets) -> set[str]:
-    """The uids of those that a budget keeps if the ones before them are deleted."""
+    """Returns the UIDs of the pods whose deletion violates a PDB, if the pods are deleted in this order."""
     left: dict[str, int] = {}
     found = set()
     for pod in pods:
@@ -159,7 +159,7 @@ def _protected(pods: Sequence[PodInfo], budgets: Budgets) -> set[str]:
 
 def _rejection_reasons(node: str, pod: PodInfo, cache: Cache, profile: Profile) -> Sequence[str]:
     """The reasons of the first filter that excludes the node."""
-    alone = cache.table.only(node)  # all nodes would take long for each, and are needed for domains only
+    alone = cache.table.only(node)  # only topology filters need the whole table, which is slow
     row = cache.table.rows[node]
     for plugins, table, place in ((profile.node_filters, alone, 0), (profile.domain_filters, cache.table, row)):
         for plugin in plugins:

@@ -7,7 +7,7 @@ Pure: `now` is an argument. A pod is in exactly one of
     backing off    until its time comes: 1 s after the first failure, doubled each time, 10 s at most, or as configured
     unschedulable  until an event that may help moves it, or five minutes have passed
     gated          while spec.schedulingGates is not empty (KEP-3521)
-    in flight      popped, being decided; an event meanwhile is remembered, for the watch outruns decisions
+    in flight      popped, being decided; cluster events that arrive meanwhile are tracked
 
 Unschedulable pods are grouped by the plugins that excluded them. For an event, one check decides for a whole group, so
 the cost depends on the number of pods in the groups that it may help.
@@ -39,25 +39,25 @@ class QueuedPod:
 
     pod: PodInfo
     arrived: float
-    active_since: float | None = None  # when nothing held it back for the first time
+    active_since: float | None = None  # when it first entered the active queue
     attempts: int = 0
     place: QueueState | None = None
     ready_at: float = 0.0
     explained_at: float = -inf  # when a full cycle last rejected it, if unchanged since
     blocked_by: frozenset[str] = frozenset()  # the plugins that rejected it
-    events_seen: int | None = None  # how many there were when it was popped; None if it has changed since
-    compared: int = 0  # with so many pods that came or went, since its last attempt
+    events_seen: int | None = None  # the event count when it was popped; None if it has changed since
+    compared: int = 0  # queueing hints evaluated since its last attempt
     ticket: int = 0  # number of its newest heap entry; older ones are ignored
 
 
 @dataclass(slots=True)
 class SchedulingQueue:
-    #: After a pod's first failure, and at most, in seconds.
+    #: The initial and the maximum backoff, in seconds.
     backoff: tuple[float, float] = 1.0, 10.0
     waiting: dict[str, QueuedPod] = field(default_factory=dict)  # by uid
     _active: list[tuple[int, float, int, str]] = field(default_factory=list)
     _timed: list[tuple[float, int, str]] = field(default_factory=list)  # backing off, or unschedulable for long
-    _held: dict[frozenset[str], dict[str, QueuedPod]] = field(default_factory=dict)  # unschedulable, by `blocked_by`
+    _held: dict[frozenset[str], dict[str, QueuedPod]] = field(default_factory=dict)  # by `blocked_by`
     _events: int = 0
     _counts: dict[QueueState, int] = field(default_factory=lambda: dict.fromkeys(QueueState, 0))
     _tickets: "count[int]" = field(default_factory=lambda: count(1))
@@ -110,7 +110,7 @@ class SchedulingQueue:
     def move(self, now: float, plugins: frozenset[str] | None = None, only: Callable[[QueuedPod], bool] = bool) -> None:
         """Requeues the unschedulable pods that any of `plugins` rejected (None: all) after a cluster event.
 
-        `only` is the queueing hint that selects the affected pods (KEP-4247).
+        `hint` is the queueing hint that selects the affected pods (KEP-4247).
         """
         self._events += 1
         helped = [group for by, group in self._held.items() if plugins is None or not plugins.isdisjoint(by)]
@@ -139,7 +139,7 @@ class SchedulingQueue:
             self._wake_at(queued, queued.ready_at)
 
     def _put(self, queued: QueuedPod, place: QueueState | None) -> None:
-        """Moves it to `place`; None removes it."""
+        """Moves a pod to another sub-queue; None removes it."""
         uid = queued.pod.uid
         if queued.place is not None:
             self._counts[queued.place] -= 1
@@ -162,9 +162,10 @@ class SchedulingQueue:
         return found is not None and found.ticket == ticket
 
 
-#: A new or relabelled pod. Extenders do not say what may change their mind.
+#: The plugins whose result a new or relabelled pod may change. Extenders declare no events, so they are always
+#: included.
 POD_ADDED = frozenset({"PodTopologySpread", "InterPodAffinity", "Extender"})
-#: A pod ends, shrinks or moves.
+#: A pod terminates, is resized or is bound to another node.
 POD_REMOVED = POD_ADDED | {
     "NodeResourcesFit",
     "NodePorts",
@@ -179,5 +180,5 @@ OTHERS_STORAGE_CHANGED = frozenset({"NodeVolumeLimits", "Extender"})
 STORAGE_CHANGED = OTHERS_STORAGE_CHANGED | {"VolumeBinding", "VolumeZone"}
 DEVICES_CHANGED = frozenset({"DynamicResources", "Extender"})
 DEVICE_CLASS_CHANGED = DEVICES_CHANGED | {"NodeResourcesFit"}
-#: The room, the volumes and the devices that the pod was to get are free again, which nobody else will tell.
+#: Frees the pod's assumed resources, volumes and devices, which no watch event reports.
 BINDING_FAILED = POD_REMOVED | STORAGE_CHANGED | DEVICES_CHANGED

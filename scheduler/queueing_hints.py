@@ -6,12 +6,12 @@ from scheduler.plugins.node_constraints import conflict
 from scheduler.pod_info import PodInfo, required
 from scheduler.queue import QueuedPod
 
-#: So many comparisons cost about as much as another attempt, before which a pod waits out its backoff at no cost.
+#: This many hint evaluations cost about as much as another attempt, so the pod is then requeued unconditionally.
 MAX_COMPARISONS = 50
 
 
 def concerns(other: PodInfo, waiting: QueuedPod, labels_of: NamespaceLabels) -> bool:
-    """Returns whether `other` may change the result of a `queue.SELECTIVE` filter for a queued pod. Counts the call."""
+    """Returns whether `other` may change the result of `queue.HINTED_PLUGINS` for a queued pod. Counts the call."""
     waiting.compared += 1
     pod, spec, meta = waiting.pod, waiting.pod.pod.spec, other.pod.metadata
     spread = spec.topologySpreadConstraints if meta.namespace == pod.pod.metadata.namespace else ()

@@ -14,7 +14,7 @@ from kinds.podspec.resources import add, aggregate_containers, is_pod_level, mer
 from scheduler.views import Container, Pod, Requests
 
 DEFAULT_REQUESTS = {"cpu": 100, "memory": 200 * 1024 * 1024}
-#: Larger amounts count as this one: validation accepts more than 64 bits hold, in which a node's pods are added up.
+#: Larger amounts are clamped: validation accepts values that would overflow the 64-bit sums per node.
 MAX_AMOUNT = 1 << 52
 
 
@@ -33,7 +33,7 @@ def counted(requests: Requests) -> dict[str, int]:
 
 
 def of_pod(pod: Pod, unnamed: Mapping[str, int] = MappingProxyType({})) -> dict[str, int]:
-    """Returns a pod's effective resource requests. `unnamed` holds defaults for containers without a request."""
+    """Returns a pod's effective resource requests. `defaults` apply to containers without a request."""
     spec, status = pod.spec, pod.status
     shown = {one.name: one for one in status.containerStatuses}
 
@@ -56,7 +56,7 @@ def of_pod(pod: Pod, unnamed: Mapping[str, int] = MappingProxyType({})) -> dict[
 
 
 def _while_resized(pod: Pod, wanted: dict[str, int], running: Requests, allocated: Requests) -> dict[str, int]:
-    """The most of what is wanted, allocated and in use. What the node can never give does not count (KEP-1287)."""
+    """Returns the maximum of the desired, allocated and actual requests, ignoring an infeasible resize (KEP-1287)."""
     pending = next((one.reason for one in pod.status.conditions if one.type == "PodResizePending"), "")
     total = {} if pending == "Infeasible" else wanted
     for part in (running, allocated):

@@ -38,29 +38,29 @@ from scheduler.queue import QueuedPod, SchedulingQueue
 from scheduler.storage import ClaimBinding, StorageCache
 from scheduler.views import Budget, Node, Pod
 
-ATTEMPTS = Counter("scheduler_schedule_attempts_total", "Decisions, by result.", ("result", "profile"))
-PENDING = Gauge("scheduler_pending_pods", "Pods without a node, by what they wait for.", ("queue",))
-DECIDE_SECONDS = DurationHistogram("scheduler_scheduling_algorithm_duration_seconds", "Time for one decision.")
+ATTEMPTS = Counter("scheduler_schedule_attempts_total", "Scheduling attempts, by result.", ("result", "profile"))
+PENDING = Gauge("scheduler_pending_pods", "Number of pending pods, by queue.", ("queue",))
+DECIDE_SECONDS = DurationHistogram("scheduler_scheduling_algorithm_duration_seconds", "Algorithm latency.")
 E2E_SECONDS = DurationHistogram(
-    "scheduler_scheduling_attempt_duration_seconds", "Decision and binding.", ("result", "profile")
+    "scheduler_scheduling_attempt_duration_seconds", "Latency of algorithm and binding.", ("result", "profile")
 )
 SLI_SECONDS = DurationHistogram(
     "scheduler_pod_scheduling_sli_duration_seconds",
-    "From a pod's way into the queue to its binding, over all attempts.",
+    "End-to-end latency from entering the queue to binding, over all attempts.",
     ("attempts",),
     tuple(0.01 * 2**power for power in range(20)),
 )
 
 #: Up to this many queued pods, every attempt reports a fresh diagnosis, as in upstream.
 FEW_PODS = 32
-#: At most so many bindings are being written, each on its own connection; more would only wait in the apiserver. When
-#: this number is reached, BATCH of them must end before the next decision. So each service works on several pods at a
-#: time, and is not woken for every single one. Reports and evictions have their own limits, and hold up no decision.
+#: The limit on concurrent bindings, each on its own connection; more would only queue in the apiserver. At the limit,
+#: BINDING_BATCH of them must finish before scheduling resumes, so that each component handles several pods per wakeup.
+#: Condition writes and evictions have their own limits, and never block scheduling.
 MAX_WRITING = 32
 BATCH = 16
 #: With slow responses, this many bindings per second need more concurrency. Upstream's large clusters start 100.
 MIN_BINDING_RATE, MAX_WRITING_SLOWLY = 150, 128
-#: How long decisions may keep other tasks waiting.
+#: How long scheduling may block the event loop.
 TIME_SLICE_SECONDS = 0.005
 
 
@@ -100,10 +100,10 @@ class SchedulerService:
         self._alike = {name: EquivalenceCache(self.cache.table, profile) for name, profile in self._profiles.items()}
         self._wake = asyncio.Event()
         self._nodes_changed_at = clock.monotonic()
-        #: How many bindings are being written, and whether there is room for a new batch of them.
+        #: The number of bindings in flight, and an event that is set when another batch may start.
         self._writing = 0
         self._room = asyncio.Event()
-        #: How many may be: the moving average of what MIN_BINDING_RATE needs (Little's law).
+        #: The concurrency limit: a moving average of what MIN_BINDING_RATE needs (Little's law).
         self._window = float(MAX_WRITING)
         self._namespaces: Informer[Namespace] = informers.of("/api/v1/namespaces", Namespace)
         self._namespaces.add_handler(self.on_namespace)
@@ -160,14 +160,14 @@ class SchedulerService:
             return
         kept = old.status.nominatedNodeName if old is not None and not old.spec.nodeName else ""
         if kept and kept != (new.spec.nodeName or new.status.nominatedNodeName):
-            self._moved(queue.POD_REMOVED)  # the room that was kept for it is free
+            self._moved(queue.POD_REMOVED)  # its nomination no longer reserves resources
         if new.spec.nodeName:
             self.queue.remove(new.metadata.uid)
             self._reports.drop(new.metadata.uid)
             self.cache.nominated.pop(new.metadata.uid, None)
             before, pod = self.cache.placed.get(new.metadata.uid), PodInfo(new)
             has_changed = self.cache.set_pod(pod)
-            if has_changed and before:  # a resize, its end, new labels, or another node than was assumed
+            if has_changed and before:  # resized, terminated, relabelled, or not on the assumed node
                 self._moved_by(before[1], queue.POD_REMOVED)
             if has_changed or old is None or not old.spec.nodeName:
                 self._moved_by(pod, queue.POD_ADDED)
@@ -183,7 +183,7 @@ class SchedulerService:
                 self.queue.set_pod(PodInfo(new), self._clock.monotonic())
 
     def _note_nomination(self, old: Pod | None, pod: PodInfo) -> None:
-        """Nominations may be older than this process, or come from other schedulers."""
+        """Caches status.nominatedNodeName, which may predate this process or come from another scheduler."""
         shown = pod.pod.status.nominatedNodeName
         if shown == (old.status.nominatedNodeName if old is not None else ""):
             return
@@ -207,7 +207,7 @@ class SchedulerService:
         self._moved(plugins - queue.SELECTIVE)
         self._moved(plugins & queue.SELECTIVE, lambda one: queueing_hints.concerns(pod, one, self._labels_of))
 
-    # -- Decisions
+    # -- Scheduling cycle
 
     async def run(self) -> None:
         while True:
@@ -221,7 +221,7 @@ class SchedulerService:
                 await wait_at_most(None if due is None else due - self._clock.monotonic(), self._wake, self._clock)
 
     async def _decide_some(self) -> bool:
-        """Decides pods until many are being written, or others have waited long. Returns whether more may be ready."""
+        """Schedules pods until the binding limit or the time slice is reached. Returns whether more may be ready."""
         until = self._clock.monotonic() + TIME_SLICE_SECONDS
         while self._writing < round(self._window):
             now = self._clock.monotonic()
@@ -249,7 +249,7 @@ class SchedulerService:
             text = str(error)
             if not isinstance(error, failures(ExtenderError)):
                 self._troubles.note(waiting.pod.key)
-                text = "the scheduler failed, its log says why"
+                text = "internal scheduler error; see the scheduler's log"
             self.cache.forget(waiting.pod.uid)
             self.queue.failed(waiting.pod.uid, frozenset(), self._clock.monotonic())
             self._cluster.event(waiting.pod.pod, "Warning", "FailedScheduling", text)
@@ -268,7 +268,8 @@ class SchedulerService:
     async def _decide(self, waiting: QueuedPod) -> None:
         started, name = self._clock.monotonic(), waiting.pod.pod.spec.schedulerName
         profile, alike = self._profiles[name], self._alike.get(name)
-        # One deleted pod wakes all that lack room. Only now is it known whether those before this one have left any.
+        # One deleted pod requeues all pods that lack resources. Skip the full cycle if earlier pods took what was
+        # freed.
         if self._has_current_diagnosis(waiting, started) and preemption.lacks_resources(
             waiting.pod, self.cache, profile
         ):
@@ -318,21 +319,23 @@ class SchedulerService:
                 return
         losers, blocked_by = self._nominate(pod, chosen, profile), decision.blocked_by
         if may_preempt and blocked_by & queue.SELECTIVE and self.cache.used_below(pod.priority, "pods").any():
-            blocked_by |= {"DefaultPreemption"}  # a victim may have its port, and any other pod the room that it lacks
+            blocked_by |= {"DefaultPreemption"}  # a victim may hold its port, and any other pod its resources
         self.queue.failed(pod.uid, blocked_by, self._clock.monotonic())
         claim = self._devices.releasable(pod, self.cache.table, decision.message)
         devices = "no new claims to deallocate" if not pod.pod.spec.resourceClaims else "still not schedulable"
         if claim is not None:
             devices = "deallocation of ResourceClaim completed"
             spawn(self._release(claim), f"release {claim.metadata.key}")
-        message = f"{decision.message} {devices}, preemption: {sentence}" if sentence else decision.message
+        message = decision.message
+        if sentence:
+            message += f" {devices}, preemption: {sentence}"
         self._cluster.event(pod.pod, "Warning", "FailedScheduling", message)
         self._reports.put(pod.pod, message)
         if chosen is not None or losers:
             self._evictions.put(pod.pod, chosen, losers)
 
     def _nominate(self, pod: PodInfo, chosen: preemption.Preemption | None, profile: Profile) -> list[Pod]:
-        """Records the node on which room is made for the pod (`chosen`), or that there is none.
+        """Nominates the pod for the node of `chosen`, or clears its nomination.
 
         Returns the pods that lose their own nomination: less important ones on the same node, or the pod itself.
         """
@@ -349,7 +352,7 @@ class SchedulerService:
         self.cache.nominated[pod.uid] = Nomination(chosen.node, pod, victims)
         return [self.cache.nominated.pop(uid).pod.pod for uid in lost]
 
-    # -- Writes
+    # -- Binding cycle
 
     async def _bind(
         self,
@@ -378,7 +381,7 @@ class SchedulerService:
                 await self._cluster.bind(pod.pod, node)
             needed = min(max(MAX_WRITING, MIN_BINDING_RATE * (self._clock.monotonic() - sent)), MAX_WRITING_SLOWLY)
             self._window += (needed - self._window) / self._window
-        except Exception as error:  # noqa: BLE001 - the room of a pod whose binding fails must be free again
+        except Exception as error:  # noqa: BLE001 - any failure must release the pod's assumed resources
             if not isinstance(error, failures(ValueError)):
                 self._troubles.note(pod.key)
             ATTEMPTS.add("error", pod.pod.spec.schedulerName)
@@ -392,7 +395,7 @@ class SchedulerService:
             text = str(error) if isinstance(error, ExtenderError) else f"{step}: {error}"
             if not (isinstance(error, StatusError) and error.code == 404):
                 self._cluster.event(pod.pod, "Warning", "FailedScheduling", text)
-            if isinstance(error, ValueError):  # its volumes; after other errors, the pod may be bound after all
+            if isinstance(error, ValueError):  # PreBind failed; after other errors the pod may be bound
                 self._reports.put(pod.pod, text, "SchedulerError")
             return
         finally:
@@ -408,7 +411,7 @@ class SchedulerService:
             self._moved(queue.DEVICES_CHANGED)
 
     async def _forget(self, devices: Sequence[Reservation]) -> None:
-        """Claims may have got them nevertheless: nobody else can, before the watch has shown all that was written."""
+        """Drops assumed allocations after a failed binding, once the watch has shown any write that did succeed."""
         while True:
             with SuppressFailures():
                 found = []
@@ -421,11 +424,11 @@ class SchedulerService:
         await self._device_state.forget(devices, [int(one["metadata"]["resourceVersion"]) for one in found])
 
     async def _nominate_in_api(self, pod: PodInfo, node: str) -> None:
-        with SuppressFailures():  # only others would miss it
+        with SuppressFailures():  # best effort: only informs other components
             await self._cluster.nominate(pod.pod, node)
 
     async def _until_usable(self, pod: PodInfo, claims: Sequence[ResourceClaim], node: str) -> None:
-        """Raises ValueError if the pod must be decided again."""
+        """Waits for the devices' binding conditions. Raises ValueError if the pod must be rescheduled."""
         message = f"waiting for binding conditions for device on node {node}"
         self._cluster.event(pod.pod, "Normal", "BindingConditionsPending", message)
         args = self._profiles[pod.pod.spec.schedulerName].arguments["DynamicResources"]
@@ -440,7 +443,7 @@ class SchedulerService:
             raise
 
     async def _until_bound(self, pod: PodInfo, bindings: Sequence[ClaimBinding], node: str) -> None:
-        """Raises ValueError if the pod must be decided again."""
+        """Waits until the pod's PVCs are bound. Raises ValueError if the pod must be rescheduled."""
         args = self._profiles[pod.pod.spec.schedulerName].arguments["VolumeBinding"]
         try:
             await self._wait_on(node, self._storage.until_bound(bindings, node, args.get("bindTimeoutSeconds", 600.0)))
@@ -449,7 +452,10 @@ class SchedulerService:
             raise ValueError(f"binding volumes: {error}") from None
 
     async def _wait_on(self, node: str, work: Awaitable[None]) -> None:
-        """Drivers and provisioners may take minutes, in which others go on. Raises ValueError if the node goes."""
+        """Awaits a slow driver or provisioner without holding a binding slot.
+
+        Raises ValueError if the node is deleted.
+        """
         self._written()
         try:
             await first_of(work, self._nodes.wait_for(lambda: node not in self.cache.table.rows, {node}))

@@ -112,7 +112,10 @@ class StorageCache:
         return self.volumes.get(claim.spec.volumeName) is not None
 
     def _given_up(self, bindings: Sequence[ClaimBinding], node: str) -> str:
-        """A provisioner that cannot serve the node removes the annotation from the claim: choose another node."""
+        """Returns why binding has failed, or "".
+
+        A provisioner rejects a node by removing the selected-node annotation.
+        """
         for binding in bindings:
             claim = self.claims.get(binding.claim.metadata.key)
             if claim is None or claim.metadata.uid != binding.claim.metadata.uid:
@@ -128,6 +131,6 @@ class StorageCache:
 
 
 def _offered_to(volume: volumes.PersistentVolume) -> list[str]:
-    """All claims of its class, or only the one that it is reserved for. Most volumes of a cluster have a claim."""
+    """Indexes an unclaimed PV by its StorageClass, and a claimed PV by its class and PVC."""
     reference = volume.spec.claimRef
     return [volume.class_name if reference is None else f"{volume.class_name} {reference.key}"]

@@ -171,7 +171,7 @@ class Pod(Struct, frozen=True, gc=False):
             ]
             structs.force_setattr(status, "containerStatuses", tuple(left))
             structs.force_setattr(status, "initContainerStatuses", ())
-        if status.startTime:  # earlier states do not last
+        if status.startTime:  # earlier states are too short-lived to be worth interning
             share(self.metadata, "labels", "ownerReferences")
             share(spec, "containers", "tolerations", "affinity", "nodeSelector")
             share(status, "conditions")
@@ -232,7 +232,7 @@ class BudgetStatus(Struct, frozen=True):
 
 
 class Budget(Struct, frozen=True):
-    """A PodDisruptionBudget."""
+    """The fields of a PodDisruptionBudget that preemption needs."""
 
     metadata: BriefMeta
     spec: BudgetSpec = BudgetSpec()

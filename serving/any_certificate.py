@@ -23,7 +23,7 @@ _yes = _Check(lambda store_context, argument: 1)
 def accept(context: ssl.SSLContext, authorities: Sequence[Path]) -> None:
     """Makes `context` accept every certificate; the client must still prove that it has the key.
 
-    Clients are told the names of `authorities`, so that browsers and Go's clients choose one of their certificates.
+    Clients are told the subjects in `ca_files`, so that browsers and Go's clients choose one of their certificates.
 
     If OpenSSL is linked statically into the interpreter and cannot be called, the strict check stays.
     """
@@ -31,7 +31,7 @@ def accept(context: ssl.SSLContext, authorities: Sequence[Path]) -> None:
         openssl = ctypes.CDLL(_ssl.__file__)
         setter = openssl.SSL_CTX_set_cert_verify_callback
     except (AttributeError, OSError) as error:
-        log.warning("clients with certificates of unknown authorities cannot connect: %s", error)
+        log.warning("clients with certificates from unknown CAs cannot connect: %s", error)
         return
     setter.argtypes, setter.restype = (ctypes.c_void_p, _Check, ctypes.c_void_p), None
     native = ctypes.c_void_p.from_address(id(context) + object.__basicsize__)  # the first field of Python's object

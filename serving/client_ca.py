@@ -48,10 +48,10 @@ class ClusterClientCas:
     """Authenticates client and front-proxy certificates with the apiserver's CAs; `files` has these CAs for TLS."""
 
     def __init__(self, client: RestClient, clock: Clock, clients: Path | None = None) -> None:
-        """With `clients`, a client CA file, only the front-proxy CA is read from the apiserver."""
+        """With `client_ca_file`, only the front-proxy CA is read from the apiserver."""
         self._client = client
         self._clock = clock
-        # TLS requests client certificates only if it has an authority. Nobody has the key of this one.
+        # TLS requests client certificates only if a CA is configured. The key of this placeholder is discarded.
         nobody = CertificateAuthority.create("nobody yet", clock=clock).certificate_pem
         self._looks_for_clients = clients is None
         self._names = RequestHeaderConfig()
@@ -64,7 +64,7 @@ class ClusterClientCas:
 
     def user(self, der: bytes, others: Sequence[bytes], headers: Mapping[str, str]) -> User | None:
         if self._names.named(headers):
-            with suppress(ClientCertificateError):  # an ordinary client is itself, whatever it sends
+            with suppress(ClientCertificateError):  # not a front proxy: ignore the headers
                 return self._names.user(self._proxies.pool.verify(der, others), headers)
         return self._clients.user(der, others, headers)
 
@@ -75,14 +75,19 @@ class ClusterClientCas:
                 await self.look()
                 await self._clock.sleep(REFRESH_SECONDS)
             except failures(ValueError) as error:
-                log.info("whom the apiserver believes is not known yet: %s", str(error) or type(error).__name__)
+                log.info("cannot load client CAs from the apiserver: %s", str(error) or type(error).__name__)
                 await self._clock.sleep(RETRY_SECONDS)
 
     async def look(self) -> None:
         """Loads the CAs from the ConfigMap. Raises StatusError, a transport error, or ValueError for malformed data."""
         data = (await self._client.get(CONFIG_MAP)).get("data") or {}
-        keys = "username-headers", "uid-headers", "group-headers", "extra-headers-prefix"
-        headers = ([name.lower() for name in _words(data, f"requestheader-{key}")] for key in keys)
+        keys = (
+            "requestheader-username-headers",
+            "requestheader-uid-headers",
+            "requestheader-group-headers",
+            "requestheader-extra-headers-prefix",
+        )
+        headers = ([name.lower() for name in _words(data, key)] for key in keys)
         names = replace(RequestHeaderConfig(*headers), proxies=_words(data, "requestheader-allowed-names"))
         if pem := data.get("requestheader-client-ca-file", ""):
             self._proxies = self._known(self._proxies, pem.encode())
@@ -91,7 +96,7 @@ class ClusterClientCas:
             self._clients = self._known(self._clients, pem.encode())
 
     def _known(self, before: ClientCertAuthenticator, pem: bytes) -> ClientCertAuthenticator:
-        """Returns `before` if nothing has changed. Raises ValueError for invalid certificates."""
+        """Returns an authenticator for `pem`, or `current` if it is unchanged. Raises ValueError for invalid PEM."""
         if before.file.read_bytes() == pem:
             return before
         x509.load_pem_x509_certificates(pem)
@@ -102,5 +107,5 @@ class ClusterClientCas:
 def _words(data: Mapping[str, str], key: str) -> tuple[str, ...]:
     found = json.loads(data.get(key) or "[]")
     if not isinstance(found, list):
-        raise ValueError(f"{key} is no list")
+        raise ValueError(f"{key} is not a list")
     return tuple(map(str, found))

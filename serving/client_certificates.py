@@ -57,10 +57,10 @@ class ClientCaPool:
         self._stamp = self._path.stat().st_mtime_ns
         self._looked = clock.monotonic()
         self._authorities = load_ca_bundle(path)
-        #: Certificates with a good signature, from when and until when their chain is valid, and if it is for clients.
+        #: By DER: (certificate, the chain's notBefore and notAfter, whether client authentication is allowed).
         self._seen: OrderedDict[bytes, tuple[x509.Certificate, float, float, bool]] = OrderedDict()
         empty_at_rest(self._forget)
-        #: Intermediate authorities of valid clients: a resumed TLS session does not send them again.
+        #: Intermediate CAs of valid clients: a resumed TLS session does not send them again.
         self._between: OrderedDict[bytes, None] = OrderedDict()
 
     def _forget(self) -> None:
@@ -77,9 +77,9 @@ class ClientCaPool:
             if stamp != self._stamp:
                 self._authorities, self._stamp = load_ca_bundle(self._path), stamp
                 self._seen.clear()
-                log.info("client certificates are now checked by what %s holds", self._path)
+                log.info("reloaded client CA bundle %s", self._path)
         except (OSError, ValueError) as error:
-            log.warning("keeping the authorities that were read before: %s", error)
+            log.warning("failed to reload the client CA bundle, keeping the old one: %s", error)
 
     def verify(self, der: bytes, others: Sequence[bytes] = ()) -> x509.Certificate:
         """Verifies and returns a DER certificate; `others` are the intermediates sent. Raises
@@ -95,7 +95,7 @@ class ClientCaPool:
                 self._seen.popitem(last=False)
         (certificate, not_before, not_after, is_for_clients), now = self._seen[der], self.clock.now()
         if now > not_after:
-            del self._seen[der]  # it may come again with a renewed intermediate authority
+            del self._seen[der]  # it may come again with a renewed intermediate CA
             raise ClientCertificateError("x509: certificate has expired")
         if now < not_before:
             raise ClientCertificateError("x509: certificate is not yet valid")

@@ -1,11 +1,11 @@
-"""Lets requests that come at the same time take each step of their way together.
+"""Cohort scheduling: concurrent requests pass through each processing stage together.
 
-The code and data of a whole request do not fit into the fast caches of a processor. If many requests take the same
-step one after the other, they find its code there: with 32 clients, a create takes a fifth less CPU. This is cohort
-scheduling (Larus and Parkes, "Using Cohort Scheduling to Enhance Server Performance", 2002). Within a cohort,
-like requests follow each other: that saves another 4 to 13 % in the mixed load of 5000 nodes.
+The code and data of a whole request do not fit into the CPU's fast caches. Requests that run the same stage back to
+back find its code there: with 32 clients, a create takes a fifth less CPU. See Larus and Parkes, "Using Cohort
+Scheduling to Enhance Server Performance", 2002. Sorting similar requests together within a cohort saves another 4 to 13
+% under the mixed load of 5000 nodes.
 
-An application whose requests are long awaits `NEXT_TURN` between their steps, if `Cycle.cohort` is not 0.
+An application with long requests awaits `YIELD_ONCE` between stages if `RequestCycle.cohort` is not 0.
 """
 
 import asyncio
@@ -13,20 +13,21 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping
 from operator import itemgetter
 from typing import Any, Final
 
-#: The next cohort begins after so many turns of the event loop, even if a request of the last one still waits for
-#: something. A create has six steps until the store gets it.
+#: The next cohort starts after this many event-loop iterations, even if requests of the last one are still blocked. A
+#: create has six stages before it reaches the datastore.
 _TURNS: Final = 8
-#: With fewer requests that wait for an answer, giving up the turn costs more than it saves.
+#: With fewer requests in flight, yielding costs more than it saves.
 _ENOUGH: Final = 8
-#: So much of a crowd is remembered from one request to the next; less if the next comes alone.
+#: The per-request decay of the concurrency estimate; faster if only one request is in flight.
 _KEPT, _KEPT_IF_ALONE = 0.99, 0.75
-#: Begins a request of the cohort with this number; 0 if it goes alone.
+#: Starts a request, given its cohort number; 0 for none.
 Begin = Callable[[int], None]
 
 
 class Turn(Awaitable[None]):
-    """Gives up a turn of the event loop, or none. Three calls cheaper than `asyncio.sleep(0)`, at each of which all
-    coroutines of the request are left and entered again.
+    """Yields to the event loop `count` times.
+
+    Three calls cheaper than `asyncio.sleep(0)`. Each yield leaves and re-enters all coroutines of the request.
     """
 
     def __init__(self, count: int) -> None:
@@ -40,22 +41,22 @@ AT_ONCE, NEXT_TURN = Turn(0), Turn(1)
 
 
 class Cohorts:
-    """One for all connections of a server."""
+    """Groups the requests of all connections of one server into cohorts."""
 
     __slots__ = ("_crowd", "_left", "_number", "_waiting", "_working")
 
     def __init__(self) -> None:
         self._waiting: list[tuple[list[str], Begin]] = []
         self._number = 0
-        #: The most requests under way lately: after the answers to one cohort, its clients all ask again.
+        #: The recent peak of requests in flight: a cohort's clients all send again after their responses.
         self._crowd = 0.0
-        #: Turns until the next cohort may begin.
+        #: Event-loop iterations until the next cohort may start.
         self._left = 0
-        #: Requests of the present cohort whose answers have not begun.
+        #: Requests of the current cohort whose responses have not started.
         self._working = 0
 
     def add(self, begin: Begin, unanswered: int, scope: Mapping[str, Any]) -> None:
-        """Calls `begin` at once, or with the next cohort. `unanswered`: requests under way, with this one."""
+        """Calls `begin` at once, or with the next cohort. `in_flight` includes this request."""
         self._crowd = max(unanswered, self._crowd * (_KEPT if unanswered > 1 else _KEPT_IF_ALONE))
         if self._left == _TURNS:  # the present one has not taken its first step
             self._working += 1
@@ -71,12 +72,12 @@ class Cohorts:
         self._waiting.append(([scope["method"], *kind], begin))
 
     def answered(self, number: int) -> None:
-        """The answer to a request of this cohort has begun."""
+        """Records that a request of this cohort has started its response."""
         if number == self._number:
             self._working -= 1
 
     def begin_all(self) -> None:
-        """Before the server stops: it only waits for requests that have begun."""
+        """Starts all queued requests, since graceful shutdown only waits for started ones."""
         waiting, self._waiting = self._waiting, []
         for _, begin in waiting:
             begin(0)

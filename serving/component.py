@@ -36,24 +36,24 @@ requestheader-username-headers kube-api-qps kube-api-burst """
 def add_common_flags(flags: FlagSet, port: int, leader_name: str, switches: str = "", texts: str = "") -> None:
     """Declares the upstream flags that the scheduler and controller manager share.
 
-    `switches` and `texts` are space-separated names of additional boolean and string flags without effect.
+    `ignored_bools` and `ignored_strings` are space-separated names of additional flags without effect.
     """
-    flags.string("kubeconfig", "", "Path to the kubeconfig that says where the apiserver is and who this service is.")
-    flags.string("authentication-kubeconfig", "", "kubeconfig for TokenReviews of who asks; default --kubeconfig.")
+    flags.string("kubeconfig", "", "Path to the kubeconfig with the apiserver's address and credentials.")
+    flags.string("authentication-kubeconfig", "", "kubeconfig for TokenReviews; default --kubeconfig.")
     flags.string("authorization-kubeconfig", "", "kubeconfig for SubjectAccessReviews; default --kubeconfig.")
     flags.string("bind-address", "0.0.0.0", "Address of the HTTPS port for health and metrics.")
     flags.port("secure-port", port, "HTTPS port for health and metrics; 0 turns it off.")
-    flags.string("tls-cert-file", "", "Certificate of the HTTPS port; without it one is made for this run.")
+    flags.string("tls-cert-file", "", "Serving certificate; if unset, a self-signed one is generated.")
     flags.string("tls-private-key-file", "", "Key of --tls-cert-file.")
-    flags.string("client-ca-file", "", "Authority of client certificates on this port; by default the apiserver's.")
-    help_text = "Do not ask the apiserver which client certificates and proxies it believes."
+    flags.string("client-ca-file", "", "CA bundle for verifying client certificates; by default the apiserver's.")
+    help_text = "Do not look up the client CA and front-proxy CA in the cluster."
     flags.boolean("authentication-skip-lookup", False, help_text)
-    flags.boolean("leader-elect", True, "Wait for a Lease before working, so that several may be started.")
-    flags.duration("leader-elect-lease-duration", 15.0, "How long the others wait for a leader that has gone silent.")
+    flags.boolean("leader-elect", True, "Enable leader election, to run replicas for high availability.")
+    flags.duration("leader-elect-lease-duration", 15.0, "How long candidates wait after the leader's last renewal.")
     flags.duration("leader-elect-renew-deadline", 10.0, "How long a leader tries to renew before it gives up.")
     flags.duration("leader-elect-retry-period", 2.0, "Time between tries to take or renew the Lease.")
     help_text = (
-        "Who holds the Lease (host and process id). With a fixed name, the next process goes on at once: run only one."
+        "Lease holder identity (default: hostname and PID). If fixed, a restart leads at once: run only one replica."
     )
     flags.string("leader-elect-identity", "", help_text)
     flags.string("leader-elect-resource-name", leader_name, "Name of the Lease.")
@@ -81,8 +81,11 @@ def run_program(flags: FlagSet, serve: Callable[[Values, asyncio.Event], Awaitab
 
 
 def check_election(values: Values) -> None:
-    spans = [values.get(f"leader-elect-{name}", 0) for name in ("retry-period", "renew-deadline", "lease-duration")]
-    if values.get("leader-elect") and not 0 < spans[0] < spans[1] < spans[2]:  # proxy and DNS server have no Lease
+    retry_period = values.get("leader-elect-retry-period", 0)
+    renew_deadline = values.get("leader-elect-renew-deadline", 0)
+    lease_duration = values.get("leader-elect-lease-duration", 0)
+    # kube-proxy and the DNS server have no Lease.
+    if values.get("leader-elect") and not 0 < retry_period < renew_deadline < lease_duration:
         raise ValueError(
             "--leader-elect-lease-duration must be longer than -renew-deadline, and that than -retry-period"
         )
@@ -150,7 +153,7 @@ async def run_component(
     try:
         await _lead_or_work(values, client, clock, stop, work)
     except LeadershipLostError as error:
-        print(f"{program}: {error}; ending, so that nobody works twice", file=sys.stderr)
+        print(f"{program}: {error}; leader election lost, exiting", file=sys.stderr)
         return 1
     finally:
         if following is not None:
@@ -166,7 +169,7 @@ def _port(
 ) -> tuple[HttpsServer, ClusterClientCas | None]:
     """Returns the HTTPS server, and the `ClusterClientCas` to refresh while it listens.
 
-    `reviewers` are the API clients for TokenReviews and SubjectAccessReviews.
+    `review_clients` are the API clients for TokenReviews and SubjectAccessReviews.
     """
     pair = Path(values["tls-cert-file"]), Path(values["tls-private-key-file"])
     if not values["tls-cert-file"]:

@@ -23,21 +23,21 @@ _TLS["VersionTLS13"] = TLSVersion.TLSv1_3
 
 
 def declare(flags: FlagSet, more_switches: str = "", more_texts: str = "") -> None:
-    """Declares the shared flags. `more_switches` and `more_texts` name boolean and string flags without effect here."""
-    flags.integer("v", 0, "verbosity of the log: 4 and more show debugging", 0)
-    flags.choice("logging-format", "text", ("text", "json"), "form of log lines")
-    flags.choice("tls-min-version", "", tuple(_TLS), "oldest version of TLS that is spoken: 1.2, or 1.3")
-    help_text = "suites of TLS 1.2, by Go's names (default: ECDHE with AES-GCM or ChaCha20)"
+    """Declares the shared flags. `ignored_bools` and `ignored_strings` name additional flags without effect."""
+    flags.integer("v", 0, "log level verbosity; 4 or higher enables debug logs", 0)
+    flags.choice("logging-format", "text", ("text", "json"), "log format")
+    flags.choice("tls-min-version", "", tuple(_TLS), "minimum TLS version: 1.2 or 1.3")
+    help_text = "TLS 1.2 cipher suites, by Go's names (default: ECDHE with AES-GCM or ChaCha20)"
     flags.add(Flag("tls-cipher-suites", (), help_text, "strings", parse_suites, repeated=True))
     help_text = "not supported: OpenSSL takes `Groups` from the file that OPENSSL_CONF names"
     flags.add(Flag("tls-curve-preferences", "", help_text, "ints", _no_curves))
-    flags.boolean("disable-http2-serving", False, "the apiserver speaks only HTTP/1.1, as the other services do")
+    flags.boolean("disable-http2-serving", False, "serve only HTTP/1.1; only the apiserver supports HTTP/2")
     flags.integer(
-        "http2-max-streams-per-connection", 0, "requests that a client may have on one connection (0: 100)", 0
+        "http2-max-streams-per-connection", 0, "maximum concurrent HTTP/2 streams per connection (0: 100)", 0
     )
-    help_text = "features to switch on or off; most have no effect here"
+    help_text = "feature gates to enable or disable; most have no effect here"
     flags.switches("feature-gates", help_text, known=lambda: orjson.loads(definitions.data("features.json")))
-    flags.add(Flag("version", False, "prints the version and ends; v1.37.0-NAME: reports this", "bool", _version))
+    flags.add(Flag("version", False, "print the version and exit; v1.37.0-NAME overrides it", "bool", _version))
     for name in f"{_SWITCHES} {more_switches}".split():
         flags.boolean(name, False, "accepted, without effect")
     for name in f"{_TEXTS} {more_texts}".split():

@@ -75,14 +75,14 @@ def declare(flags: FlagSet, schema: Path, reader: ModuleType | None = None) -> N
             print(f"{flags.program}: --config: {name}: {'; '.join(problems)}", file=sys.stderr)
         return found
 
-    about = "configuration file in upstream's form; flags win over it"
+    about = "configuration file in upstream's format; flags take precedence"
     flags.add(Flag("config", "", about, "file", lambda name: name and opened(name)))
 
 
 def validate_config(value: Obj, schema: Obj, place: str = "", unknown: list[str] | None = None) -> Obj:
     """Validates a configuration against a schema and returns it with defaults, without `apiVersion` and `kind`.
 
-    Raises ValueError, prefixed with `place`. If `unknown` is given, unknown fields are appended to it instead.
+    Raises ValueError, starting with `prefix`. If `unknown` is given, unknown fields are appended to it instead.
     """
     from apimachinery.schema.nodes import DecodeReport
     from kinds.custom.version import CustomVersion
@@ -124,7 +124,7 @@ class StrictConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def decode(data: bytes, kind: str, versions: Sequence[str], shape: type[T], group: str = GROUP) -> T:
-    """Strictly decodes a configuration file into `shape`, a `StrictConfig` with `apiVersion` and `kind`.
+    """Strictly decodes a configuration file into `config_type`, a `StrictConfig` with `apiVersion` and `kind`.
 
     A version with a slash names its own API group instead of `group`. Raises ValueError.
     """

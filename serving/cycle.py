@@ -60,7 +60,7 @@ class RequestCycle(ABC):
         self._gathered = 0
         self._chunked = False
         self._left = 0
-        #: The answer's head, until it is sent together with the first part of the body.
+        #: The response head, until it is sent together with the first part of the body.
         self._head = b""
         self._has_news = False
         self._waiting: asyncio.Future[None] | None = None
@@ -78,11 +78,11 @@ class RequestCycle(ABC):
             await app(scope, self.receive, self.send)
         except BaseException as error:
             if not isinstance(error, asyncio.CancelledError):  # the server stops, or has terminated this request
-                log.error("an error went through the application", exc_info=error)
+                log.error("unhandled exception in the ASGI application", exc_info=error)
             self._break_off()
         else:
             if not self.response_complete and not self.disconnected:
-                log.error("the application ended without a complete answer")
+                log.error("the ASGI application returned without completing the response")
                 self._break_off()
         finally:
             state, task, self.task = self._connection.state, self.task, None
@@ -143,7 +143,7 @@ class RequestCycle(ABC):
         return message
 
     def _invite(self) -> None:
-        """Tells a client that waits for it to send its body."""
+        """Sends 100 Continue if the client waits for it."""
         if self._expects_continue:
             self._expects_continue = False
             if not self.disconnected:
@@ -155,9 +155,9 @@ class RequestCycle(ABC):
         await self._waiting
 
     async def gathered(self, most: int) -> None:
-        """Buffers the request body until it is complete or exceeds `most` bytes.
+        """Buffers the request body until it is complete or exceeds `max_bytes`.
 
-        Also returns if the client disconnects, or the server's shared buffer budget (`room`) is used up.
+        Also returns if the client disconnects, or the server's shared `body_budget` is used up.
         """
         self._invite()
         while self.more_body and not self.disconnected and len(self.body) <= most:
@@ -178,14 +178,14 @@ class RequestCycle(ABC):
         kind = message["type"]
         if not self.response_started:
             if kind != "http.response.start":
-                raise RuntimeError(f"an answer begins with http.response.start, not with {kind}")
+                raise RuntimeError(f"a response begins with http.response.start, not with {kind}")
             self._begin(message["status"], message.get("headers", ()))
         elif self.response_complete or kind != "http.response.body":
-            raise RuntimeError(f"{kind} after the answer's {'end' if self.response_complete else 'head'}")
+            raise RuntimeError(f"{kind} after the response's {'end' if self.response_complete else 'head'}")
         else:
             self._body(message.get("body", b""), message.get("more_body", False))
 
-    # -- Answers
+    # -- Responses
 
     @property
     def is_paused(self) -> bool:
@@ -208,9 +208,9 @@ class RequestCycle(ABC):
     def _count(self, body: bytes, more: bool) -> None:
         self._left -= len(body)
         if self._left < 0 or (self._left and not more):
-            raise RuntimeError(f"the answer's body is {'longer' if self._left < 0 else 'shorter'} than it said")
+            raise RuntimeError(f"the body is {'longer' if self._left < 0 else 'shorter'} than Content-Length")
 
-    # -- What each version of HTTP does in its own way
+    # -- Implemented per HTTP version
 
     @abstractmethod
     def respond(self, status: int, headers: Sequence[Header], body: bytes) -> None:

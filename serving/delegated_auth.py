@@ -31,8 +31,7 @@ ALLOWED_SECONDS = 300.0
 DENIED_SECONDS = 30.0
 #: Concurrent reviews for clients that have not authenticated. Each needs its own connection to the apiserver.
 MAX_REVIEWS = 4
-#: The user of a certificate, the others that were sent, and the headers by lower-case name. Raises
-#: ClientCertificateError.
+#: Maps (certificate, intermediates, headers by lower-case name) to a user. Raises ClientCertificateError.
 CertificateAuthenticator = Callable[[bytes, Sequence[bytes], Mapping[str, str]], User | None]
 
 
@@ -65,8 +64,8 @@ class DelegatedAuth:
     """Authenticates and authorizes a component's requests through the apiserver.
 
     With `anonymous`, requests without credentials reach the authorizer as system:anonymous. Without `tokens`, bearer
-    tokens are ignored. `who` maps a certificate to its user; without it, certificates are ignored. `authorizer` sends
-    the SubjectAccessReviews instead of `client`.
+    tokens are ignored. Without `cert_authenticator`, client certificates are ignored. `authorizer` sends the
+    SubjectAccessReviews instead of `client`.
     """
 
     def __init__(
@@ -101,19 +100,19 @@ class DelegatedAuth:
     ) -> User | None:
         """Returns the request's user, or None for status 401.
 
-        `headers` have lower-case names; `others` are the intermediate certificates that the client sent.
+        `headers` have lower-case names; `intermediates` are the other certificates that the client sent.
         """
         if certificate is not None and self._who is not None:
             try:
                 if (user := self._who(certificate, others, headers)) is not None:
                     return replace(user, groups=(*user.groups, "system:authenticated"))
             except ClientCertificateError as error:
-                log.info("a client's certificate is refused: %s", error)
+                log.info("client certificate rejected: %s", error)
         scheme, _, token = headers.get("authorization", "").partition(" ")
         if self._takes_tokens and scheme.lower() == "bearer" and token.strip():
             return await self._review(token.strip())
         if certificate is not None:
-            return None  # refuse instead of treating it as anonymous: this client believes it has an identity
+            return None  # an invalid certificate must not fall back to anonymous
         return ANONYMOUS if self._anonymous else None
 
     async def authorize(self, user: User, attributes: ResourceAttributes | PathAttributes) -> tuple[bool, str]:
@@ -130,8 +129,8 @@ class DelegatedAuth:
                     "/apis/authorization.k8s.io/v1/subjectaccessreviews", _subject_access_review(user, attributes)
                 )
         except failures() as error:
-            log.warning("cannot ask the apiserver whether %s may %s: %s", user.name, attributes, error)
-            raise AuthorizationUnavailableError("the apiserver cannot be asked") from error
+            log.warning("SubjectAccessReview failed for user %s, %s: %s", user.name, attributes, error)
+            raise AuthorizationUnavailableError("SubjectAccessReview request failed") from error
         status = review.get("status") or {}
         verdict = (bool(status.get("allowed")) and not status.get("denied"), str(status.get("reason", "")))
         self._verdicts.put((user, attributes), verdict, ALLOWED_SECONDS if verdict[0] else DENIED_SECONDS)
@@ -146,7 +145,7 @@ class DelegatedAuth:
             async with self._reviews:
                 review = await self._client.create("/apis/authentication.k8s.io/v1/tokenreviews", body)
         except failures() as error:
-            log.warning("cannot have a token reviewed by the apiserver: %s", error)
+            log.warning("TokenReview failed: %s", error)
             return None
         status = review.get("status") or {}
         if not status.get("authenticated"):

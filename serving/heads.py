@@ -1,7 +1,7 @@
 """Caches parsed request heads of a connection.
 
 Clients that renew, report or create send the same head each time, but for the length of the body. So a later request
-reuses the result of parsing the first one, and also what the application has derived from it (`notes`).
+reuses the result of parsing the first one, and also what the application has derived from it (`app_cache`).
 """
 
 import urllib.parse
@@ -20,7 +20,7 @@ _END = b"\r\n\r\n"
 
 
 class RequestHead:
-    """A parsed request line and headers. Copy the ASGI `scope` for each request; `notes` is the application's cache."""
+    """A parsed request line and headers. Copy the ASGI `scope` for each request; `app_cache` is shared."""
 
     __slots__ = ("_memory", "body_bytes", "notes", "scope")
 
@@ -89,7 +89,7 @@ class RequestHeadCache:
         return sum(head.memory for head in self.known.values())
 
     def should_cache(self, key: Hashable) -> bool:
-        """Whether an unknown head was seen lately; then there is room for it in `known`."""
+        """Returns whether an uncached head was seen recently, and if so makes room for it in `entries`."""
         if (mark := hash(key)) not in self._seen:
             self._seen = [mark, *self._seen][:MOST_HEADS]
             return False
@@ -106,5 +106,5 @@ def scope_memory(scope: dict[str, Any]) -> int:
 
 
 def _key(data: bytes, end: int) -> tuple[bytes, bytes]:
-    """The head before and after a line which says that the rest of `data` is its body; without one, the whole head."""
+    """Splits the head around a Content-Length line that matches the rest of `data`, so that the key ignores it."""
     return data[:end].partition(b"\r\nContent-Length: %d\r\n" % (len(data) - end))[::2]

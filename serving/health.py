@@ -18,7 +18,7 @@ PLAIN = "text/plain; charset=utf-8"
 class AggregatedApi(Protocol):
     """An aggregated API that a component serves on its own port, behind an APIService."""
 
-    #: The paths that it answers itself.
+    #: The path prefixes that it serves.
     prefixes: tuple[str, ...]
 
     def attributes(self, verb: str, path: str) -> ResourceAttributes | PathAttributes:
@@ -42,7 +42,7 @@ class HealthApp:
         path = str(scope["path"])
         endpoint, _, only = path.strip("/").partition("/")
         if f"/{endpoint}" in OPEN_PATHS:
-            sli_metrics.note(endpoint, "ping", True)  # a service that answers is healthy
+            sli_metrics.note(endpoint, "ping", True)  # a component that responds is healthy
             verbose = any(key == "verbose" for key, _ in parse_qsl(scope["query_string"].decode(), True))
             text = f"[+]ping ok\n{endpoint} check passed\n" if verbose else "ok"
             await send_response(send, *((200, text) if only in ("", "ping") else (404, "404 page not found\n")))

@@ -32,9 +32,9 @@ from serving.protocol import KEEP_ALIVE_SECONDS, HttpServerState, about
 
 #: The largest head, and how much of a body may come before it is read. Upstream has the same window.
 MOST_BYTES: Final = 256 * 1024
-#: Bodies wait while the socket is full, so only a client that asks on without reading gets so far.
+#: Bodies wait while the socket is full, so only a client that keeps sending requests without reading reaches this.
 _MOST_UNREAD_BYTES: Final = 2 * 1024 * 1024
-#: A request that the client has reset may run on. As upstream, all together may be so many times the open ones.
+#: Handlers may outlive a reset stream. As upstream, they are limited to this multiple of the stream limit.
 _MOST_RUNNING: Final = 4
 
 
@@ -49,7 +49,7 @@ class RequestStream(Http2Stream):
         #: Bytes of the body that are still to come, if the request has said how many.
         self.left = length
         self.is_answered = False
-        #: None once it has ended: the two must not wait for the garbage collector.
+        #: Set to None at the end, to break the reference cycle.
         self.cycle: Http2Cycle | None = None
 
     @property
@@ -70,12 +70,12 @@ class RequestStream(Http2Stream):
     def sent(self) -> None:
         super().sent()
         if self.is_answered and self.connection.streams.pop(self.id, None) is not None and not self.ended:
-            # The rest of the request may come, and is dropped. After the usual reset, curl 7.88 loses the answer.
+            # Accept and discard the rest of the request. After the usual reset, curl 7.88 loses the response.
             self.connection.write(frame(WINDOW_UPDATE, 0, self.id, (1 << 30).to_bytes(4, "big")))
 
 
 class Http2Protocol(Http2Connection):
-    """One connection, on which the client may have `most_streams` requests at a time."""
+    """One connection, on which the client may have `max_streams` requests at a time."""
 
     def __init__(self, app: App, state: HttpServerState, most_streams: int) -> None:
         super().__init__(0, Keepalive(), MOST_BYTES, HeaderDecoder(MOST_BYTES, 0))
@@ -83,7 +83,7 @@ class Http2Protocol(Http2Connection):
         self.app, self.state, self._most = app, state, most_streams
         self._about: dict[str, Any] = {}
         self._heads = RequestHeadCache()
-        #: What has yet to come of the client's first bytes.
+        #: The part of the connection preface that has not arrived yet.
         self._preface = PREFACE
         self._running = 0
         self._is_stopping = False
@@ -112,7 +112,7 @@ class Http2Protocol(Http2Connection):
         if self._preface:
             start, data = data[: len(self._preface)], data[len(self._preface) :]
             if not self._preface.startswith(start):
-                self.fail(Http2ProtocolError(PROTOCOL_ERROR, "the client has chosen HTTP/2, but does not speak it"))
+                self.fail(Http2ProtocolError(PROTOCOL_ERROR, "invalid HTTP/2 connection preface"))
             self._preface = self._preface[len(start) :]
         super().data_received(data)
         if self.is_paused and not self.is_closed and self.transport.get_write_buffer_size() > _MOST_UNREAD_BYTES:
@@ -191,9 +191,9 @@ class Http2Protocol(Http2Connection):
             self.state.start(self, cycle, self.app, self._loop)
 
     def _on_trailers(self, stream_id: int, headers: Headers, ends: bool) -> None:
-        """They only end the request: a proxy before us has checked its headers, but not these."""
+        """Ends the request and ignores the trailers, which a front proxy has not checked."""
         if not stream_id & 1 or not ends or any([name.startswith(":") for name, _ in headers]):
-            raise Http2ProtocolError(PROTOCOL_ERROR, "a stream was used again")
+            raise Http2ProtocolError(PROTOCOL_ERROR, "invalid or reused stream ID")
         stream: RequestStream | None = self.streams.get(stream_id)
         self.count_overhead(1.0)
         if stream is not None:

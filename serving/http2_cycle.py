@@ -37,7 +37,7 @@ def scope_of(connection: dict[str, Any], heads: RequestHeadCache, fields: Header
 
 
 def _parse(connection: dict[str, Any], fields: Headers) -> RequestHead:
-    """Takes only what HTTP/1.1 could say, too: applications rely on that, and pass requests on in it."""
+    """Parses a request head. Accepts only what is also valid HTTP/1.1, in which applications forward requests."""
     pseudo: dict[str, bytes] = {}
     headers: list[Header] = []
     for name, value in fields:
@@ -124,7 +124,7 @@ class Http2Cycle(RequestCycle):
         stream.connection.send_bytes(stream, b"" if self._is_head else body, not more)
         if not more:
             self.wake()
-            if not stream.state.outbox.unanswered:  # no other answer could share the system call
+            if not stream.state.outbox.unresponseed:  # no other answer could share the system call
                 stream.connection.flush()
 
     def _continue(self) -> None:

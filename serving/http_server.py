@@ -142,11 +142,11 @@ class HttpsServer(HttpServer):
 
         - `any_certificate`: the handshake accepts any, and the application checks the issuer for every request.
 
-        - `security`: the Strict-Transport-Security header of all responses.
+        - `hsts`: the Strict-Transport-Security header of all responses.
 
-        - `by_name`: certificate and key by SNI hostname; `*.` stands for one label.
+        - `sni_certificates`: certificate and key by SNI hostname; `*.` stands for one label.
 
-        - `streams`: enables HTTP/2, with this many concurrent requests per connection.
+        - `max_http2_streams`: enables HTTP/2, with this many concurrent requests per connection.
         """
         super().__init__(app, address, port, clock=clock)
         self._streams = streams
@@ -187,7 +187,7 @@ class HttpsServer(HttpServer):
                 if (seen := self._changed()) != self._seen:
                     self._current = {name: self._build(*pair) for name, pair in self._pairs.items()}
                     self._seen = seen
-                    log.info("serving with the certificate that is now in %s", self._certificate_file)
+                    log.info("reloaded serving certificate %s", self._certificate_file)
             except (OSError, ssl.SSLError) as error:
                 log.warning("keeping the old certificate: %s cannot be loaded: %s", self._certificate_file, error)
         host = (server_name or "").lower().rstrip(".")

@@ -45,12 +45,13 @@ MAX_PIPELINED = 8
 _PARSE_BYTES = 1024
 #: How long idle connections stay open: longer than clients keep theirs, so that the client closes first.
 KEEP_ALIVE_SECONDS = 180
-#: After an early answer (413, 431), the rest of the request is read and dropped for this long: closing a connection
-#: with unread bytes resets it, and the reset can destroy the answer before the client has read it (RFC 9112, 9.6).
+#: After an early response (413, 431), the rest of the request is discarded for this long: closing a connection with
+#: unread bytes resets it, which can destroy the response before the client has read it (RFC 9112, 9.6).
 LINGER_SECONDS = 5.0
 #: The most bytes that an upgraded connection buffers before the application takes it over.
 MAX_UNTAKEN_BYTES = 256 * 1024
-#: Surplus connections end after this part of the requests, so the busy ones go first. A new one costs ten requests.
+#: The chance per request that a surplus connection is closed, so busy ones go first. Reconnecting costs as much as ten
+#: requests.
 SURPLUS_CHANCE = 0.01
 _ASGI = {"version": "3.0", "spec_version": "2.3"}
 
@@ -66,20 +67,20 @@ class HttpServerState(ServerState):
         self.clock = clock
         #: The upgraded connections that the application still uses.
         self.taken: WeakSet[asyncio.StreamWriter] = WeakSet()
-        #: How many bytes of bodies all requests together may still gather, besides the first 64 kB of each.
+        #: The remaining bytes for buffering request bodies, beyond the first 64 kB of each.
         self.room = 32 * 1024 * 1024
         self.outbox = ResponseBatcher()
         self.cohorts = Cohorts()
         self.polling: Polling | None = None
-        #: The part of the requests after which the client has to connect anew; it adds up to 1 for each of them.
+        #: The fraction of requests after which the client must reconnect, and its accumulator, which triggers at 1.
         self.leaving_chance = self.leaving = 0.0
-        #: So many more connections have to go, since other processes on this port have less to do.
+        #: The number of connections to shed to less busy processes on this port.
         self.surplus = self._last_asker = 0
-        #: Tells for how many seconds a new connection is left to them.
+        #: Returns how many seconds to leave a new connection to those processes.
         self.accept_delay: Callable[[], float] | None = None
-        #: The most unanswered requests at a time since it was set to 0.
+        #: The maximum number of requests in flight since this was last reset.
         self.peak = 0
-        #: Headers of every answer besides the date.
+        #: Headers for every response, in addition to Date.
         self.more: tuple[Header, ...] = ()
         #: Whether a client CA has issued a certificate (DER) that came with these intermediates.
         self.trusts: Callable[[bytes, Sequence[bytes]], bool] | None = None
@@ -87,7 +88,7 @@ class HttpServerState(ServerState):
         self._standing: tuple[Header, ...] = ()
 
     def standing(self) -> tuple[Header, ...]:
-        """Returns the headers that every response has: Date, and those in `more`."""
+        """Returns the headers that every response has: Date and `extra_headers`."""
         second = int(self.clock.now())
         if second != self._second:
             self._second = second
@@ -96,7 +97,7 @@ class HttpServerState(ServerState):
         return self._standing
 
     def track(self, scope: Mapping[str, Any], buffered: Callable[[], int]) -> None:
-        """Tells the guard of a new connection about its memory and certificate. `scope` is the result of `about`."""
+        """Registers a new connection's memory and certificate with its guard. `scope` is from `connection_scope`."""
         guard, tls = scope["extensions"]["skiff.guard"], scope["extensions"]["skiff.tls"]
         if guard is None:
             return
@@ -206,7 +207,7 @@ class Http1Protocol(HttpToolsProtocol):
         self._about: dict[str, Any] = {}
         self._url = b""
         self.headers = []
-        #: The request whose turn it is. `cycle` is the last one that has arrived, and may wait in `pipeline`.
+        #: The request being served. `cycle` is the latest to arrive, and may wait in `pipeline`.
         self._running: RequestCycle | None = None
         #: Bytes since the last part of a body or end of a request. The parser tells of a field only when it has ended.
         self._head_bytes = 0
@@ -395,7 +396,7 @@ class Http1Protocol(HttpToolsProtocol):
         extensions = self._about["extensions"].copy()
         if upgrade := self._get_upgrade() if self.parser.should_upgrade() else None:
             extensions["skiff.upgrade"] = Upgrade(self, upgrade.decode("latin-1"))
-            keep_alive = False  # the parser stops reading HTTP here, whatever the answer will be
+            keep_alive = False  # the parser stops reading HTTP here, whatever the response will be
         # A head does not tell the length of a chunked body.
         is_plain = keep_alive and not expects and b"transfer-encoding" not in names
         self._head = head if is_plain else None
@@ -469,7 +470,7 @@ class Http1Protocol(HttpToolsProtocol):
     def _maybe_idle(self) -> None:
         self._idle_timer = None
         if self.cycle is None or not self.cycle.response_complete:
-            return  # the end of its answer sets the timer again
+            return  # the end of its response sets the timer again
         left = self._idle_since + self.timeout_keep_alive - self.loop.time()
         if left > 0:
             self._idle_timer = self.loop.call_later(left, self._maybe_idle)

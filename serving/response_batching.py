@@ -9,7 +9,7 @@ import asyncio
 
 
 class ResponseBatcher:
-    """Batches response writes across a server's connections. `unanswered` counts requests without a response yet."""
+    """Batches response writes across a server's connections. `in_flight` counts requests without a response yet."""
 
     __slots__ = ("_held", "unanswered")
 

@@ -1,4 +1,4 @@
-"""`skiff`: make, look after and remove a cluster on this host."""
+"""The `skiff` command: creates, manages and deletes a cluster on this host."""
 
 import copy
 import difflib
@@ -17,14 +17,14 @@ NAMES = (
     "restore", "certs", "image", "kubeconfig", "token", "join", "node", "dashboard", "addons", "service",
     "volumes",
 )  # fmt: skip
-#: Where those are that have no module of their own name. Only the requested one is imported, so that `skiff status`
-#: does not load what `skiff up` needs.
+#: MODULE:FUNCTION of each command that has no module of its own name. Commands are imported lazily, so that `skiff
+#: status` does not load what `skiff up` needs.
 PLACES = {
     "delete": "down:delete", "uninstall": "install:uninstall", "status": "lifecycle:show_status",
     "doctor": "lifecycle:doctor", "logs": "lifecycle:logs",
 }  # fmt: skip
 
-#: Minikube's words for two of them.
+#: Minikube's command names.
 SYNONYMS = {"start": "up", "stop": "down"}
 
 
@@ -36,7 +36,7 @@ class Commands(click.Group):
         if original := SYNONYMS.get(cmd_name):
             same = copy.copy(self.get_command(ctx, original))
             assert same is not None
-            same.name, same.short_help = cmd_name, f"the same as `skiff {original}`"
+            same.name, same.short_help = cmd_name, f"Alias for `skiff {original}`."
             return same
         if cmd_name not in NAMES:
             return None
@@ -50,15 +50,18 @@ class Commands(click.Group):
         if name not in (*NAMES, *SYNONYMS) and not name.startswith("-"):
             near = difflib.get_close_matches(name, self.list_commands(ctx), n=3)
             hint = f"; did you mean {' or '.join(near)}?" if near else ""
-            raise click.UsageError(f"there is no command {name!r}{hint}", ctx)
+            raise click.UsageError(f"unknown command {name!r}{hint}", ctx)
         return super().resolve_command(ctx, args)
 
     def invoke(self, ctx: click.Context) -> Any:
-        """Commands need not catch these errors: their text is the sentence for the user."""
+        """Runs the command.
+
+        Prints SettingsError and KubeConfigError without a traceback, so commands need not catch them.
+        """
         try:
             return super().invoke(ctx)
         except Exception as error:
-            from kubeclient.kubeconfig import KubeConfigError  # not needed, and so not loaded, by each command
+            from kubeclient.kubeconfig import KubeConfigError  # lazy: not every command needs it
             from skiff.cluster.config.settings import SettingsError
 
             if not isinstance(error, SettingsError | KubeConfigError):
@@ -68,7 +71,7 @@ class Commands(click.Group):
 
 def _tell_version(context: click.Context, _option: click.Parameter, asked: bool) -> None:
     if asked:
-        from skiff.version import version  # which other commands need not load
+        from skiff.version import version  # lazy: other commands do not need it
 
         click.echo(f"skiff {version()}")
         context.exit()
@@ -76,14 +79,14 @@ def _tell_version(context: click.Context, _option: click.Parameter, asked: bool)
 
 @click.group(cls=Commands, context_settings={"help_option_names": ["-h", "--help"]})
 @click.option(
-    "--version", is_flag=True, is_eager=True, expose_value=False, callback=_tell_version, help="Tell the version."
+    "--version", is_flag=True, is_eager=True, expose_value=False, callback=_tell_version, help="Print the version."
 )
 def root() -> None:
-    """A Kubernetes-compatible cluster on this host."""
+    """Run a Kubernetes-compatible cluster on this host."""
 
 
 def main() -> None:
-    """Reports errors in the command line in one sentence, as the services do."""
+    """Runs the CLI. Reports usage errors in one line, as the components do."""
     accept_lost_readers(lambda: True)
     try:
         root.main(prog_name="skiff", standalone_mode=False)

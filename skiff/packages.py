@@ -1,7 +1,7 @@
-"""Where a wheel keeps the packages beside `skiff` (see `setup.py`); in a checkout there is no such folder.
+"""Adds the packages that a wheel bundles inside `skiff` (see `setup.py`) to the import path. A checkout has none.
 
-Importing this module makes them importable, here and in processes that this one starts. `skiff.testing` does not: in
-somebody else's tests `scheduler` or `kinds` may be names of their own.
+Importing this module affects this process and its children. `skiff.testing` does not import it, since the user's
+project may have its own `scheduler` or `kinds`.
 """
 
 import os

@@ -1,8 +1,7 @@
-"""Standard output and error: control characters are shown, and their reader may leave early, as in `skiff status |
-head -1`.
+"""Wraps stdout and stderr to escape control characters and to handle broken pipes, as in `skiff status | head -1`.
 
-That is no error: the rest of the output is dropped. Commands that change something go on to their end in
-silence: nobody wants half a cluster or half of the files applied. All others end at once, with exit code 0.
+After a broken pipe, output is dropped. Mutating commands run to completion, so that nothing is left half done. All
+others exit at once with code 0.
 """
 
 import io
@@ -16,7 +15,7 @@ _CONTROL = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 
 
 def visible(text: str) -> str:
-    """Shows control characters as `^[`, since terminals obey them, and anybody can write them into an object."""
+    """Replaces control characters by caret notation such as `^[`, to prevent terminal escape injection from objects."""
 
     def show(found: re.Match[str]) -> str:
         code = ord(found[0])
@@ -26,7 +25,7 @@ def visible(text: str) -> str:
 
 
 class _Text(io.TextIOWrapper):
-    """Bytes, such as those of logs and remote commands, go to its `buffer` and stay as they are."""
+    """Escapes control characters in text. Bytes written to `buffer`, such as logs and exec output, pass unchanged."""
 
     def write(self, text: str, /) -> int:
         super().write(visible(text))
@@ -47,12 +46,15 @@ class _Pipe(io.FileIO):
             os.close(nowhere)
             if self._goes_on():
                 return len(data)
-            # Ends tasks and their loops in order; commands that catch what goes wrong do not stop it.
+            # SystemExit unwinds tasks and event loops cleanly, and `except Exception` does not catch it.
             raise SystemExit(0) from None
 
 
 def accept_lost_readers(goes_on: Callable[[], bool]) -> None:
-    """Call it once, before anything is printed. `goes_on` is asked when the reader of standard output has left."""
+    """Installs the wrappers; call it once, before any output.
+
+    `should_continue` decides what happens when stdout's pipe breaks.
+    """
     sys.stdout = _wrapped(sys.stdout, goes_on)
     sys.stderr = _wrapped(sys.stderr, lambda: True)
 

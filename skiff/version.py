@@ -1,4 +1,4 @@
-"""What `skiff --version` tells: the number in pyproject.toml, with the commit."""
+"""The version that `skiff --version` prints: the number in pyproject.toml, with the commit."""
 
 import subprocess
 from importlib import metadata
@@ -9,12 +9,12 @@ COMMIT = "$Format:%H$"
 
 
 def version() -> str:
-    """Such as `0.1.0 (50889c59c1a2)`; without the commit where nobody knows it."""
+    """Returns a string like `0.1.0 (50889c59c1a2)`; without the commit if that is unknown."""
     commit, clone = COMMIT[:12], Path(__file__).parents[1]
     if commit.startswith("$"):
         command = ("git", "-C", str(clone), "describe", "--always", "--dirty", "--exclude=*", "--abbrev=12")
         try:
-            # Installed in somebody's project, we must not tell that project's commit.
+            # When installed inside another project, do not report that project's commit.
             commit = subprocess.check_output(command, text=True).strip() if (clone / ".git").exists() else ""
         except (OSError, subprocess.CalledProcessError):  # no git, or the clone belongs to another user
             commit = ""

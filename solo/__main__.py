@@ -36,7 +36,7 @@ def main() -> None:
 
 
 def speed_up_imports() -> quick_imports.Keeper:
-    """Installs the import cache and disables garbage collection. Call `end` on the result after the imports."""
+    """Installs the import cache and disables garbage collection. Call `uninstall` on the result after the imports."""
     gc.disable()  # Nearly all objects live until the first fork; collections would make the start a tenth longer.
     import_cache = quick_imports.Keeper(quick_imports.place())
     import_cache.begin()

@@ -54,7 +54,7 @@ class ClusterClock:
         await wake
 
     def shift(self, seconds: float) -> None:
-        """Advances the clock. Call `ring` afterwards to wake sleeping tasks."""
+        """Advances the clock. Call `fire_timers` afterwards to wake sleeping tasks."""
         assert seconds >= 0, seconds
         self._ahead += seconds
 

@@ -56,7 +56,9 @@ class ControlApi(ObjectClient):
         log: RecentLog,
         folder: Path,
     ) -> None:
-        """`folder` has a certificate and key for the metrics API, which starts when a test says what pods use."""
+        """`directory` has a certificate and key for the metrics API, which starts when a test first sets pod resource
+        usage.
+        """
         super().__init__(client, OWNER)
         self._clock = clock
         self._players = players
@@ -78,8 +80,8 @@ class ControlApi(ObjectClient):
             step = min(seconds - passed, longest, max(self._clock.seconds_to_next_deadline(), SHORTEST_STEP_SECONDS))
             passed += step
             self._clock.shift(step)
-            if step > HEARTBEAT_SECONDS / 2 or not step < passed < seconds:  # short steps in between have regular beats
-                await self._players.beat()  # first, otherwise the nodes would count as silent
+            if step > HEARTBEAT_SECONDS / 2 or not step < passed < seconds:  # short steps rely on regular heartbeats
+                await self._players.beat()  # first, or the nodes would become NotReady
             await loop.rest()
             self._clock.ring()
             await loop.rest()
@@ -94,7 +96,7 @@ class ControlApi(ObjectClient):
                     await asyncio.sleep(left)
                     await loop.rest()
         except TimeoutError:
-            raise ObjectRefused(f"the cluster is not at rest after {seconds:g} s; {await self._busy()}") from None
+            raise ObjectRefused(f"the cluster is not idle after {seconds:g} s; {await self._busy()}") from None
 
     async def _busy(self) -> str:
         before = await self._client.get(traffic.PATH)  # makes the apiserver record requests
@@ -118,9 +120,9 @@ class ControlApi(ObjectClient):
         try:
             pods = parse_labels(labels)
         except ValueError as error:
-            raise ObjectRefused(f"{labels!r} selects no pods: {error}") from None
+            raise ObjectRefused(f"{labels!r} is not a valid label selector: {error}") from None
         if script.get("fate", "") not in ("", *pod_behavior.POD_STATES):
-            raise ObjectRefused(f"fate: {script['fate']!r} is none of {', '.join(pod_behavior.POD_STATES)}")
+            raise ObjectRefused(f"fate: {script['fate']!r} is not one of {', '.join(pod_behavior.POD_STATES)}")
         if "ports" in script:
             script["ports"] = {int(port): answer for port, answer in script["ports"].items()}
         used = script.keys() & {"cpu", "memory"}
@@ -136,7 +138,7 @@ class ControlApi(ObjectClient):
             self._has_metrics = True
             await resource_metrics.serve(self._players, self._client, self._clock, self._folder)
 
-    # Clients from outside
+    # External clients
 
     async def requests(self) -> list[tuple[Any, ...]]:
         """Returns the requests of external clients recorded since the last call."""
@@ -148,7 +150,7 @@ class ControlApi(ObjectClient):
         """Starts injecting a fault into API requests. The argument maps field names of `Fault` to values."""
         verbs = ("", "write", *READS, *WRITES)
         if trouble["verb"] not in verbs:
-            raise ObjectRefused(f"verb: {trouble['verb']!r} is none of {', '.join(verbs[1:])}")
+            raise ObjectRefused(f"verb: {trouble['verb']!r} is not one of {', '.join(verbs[1:])}")
         if trouble["resource"]:
             name, slash, subresource = trouble["resource"].partition("/")
             trouble["resource"] = (await self._named(name)).group_resource + slash + subresource
@@ -182,4 +184,4 @@ class ControlApi(ObjectClient):
             lines.append(f"  {one.get('type')} {one.get('reason')} {about.get('kind')} {where}: {one.get('message')}")
         chaos = [f"Repeat the chaos with cluster.chaos(seed={seed})" for seed in self._chaos]
         warnings = self._log.lines or ["  none"]
-        return "\n".join([*chaos, "Events:", *(lines or ["  none"]), "Warnings of the services:", *warnings])
+        return "\n".join([*chaos, "Events:", *(lines or ["  none"]), "Component warnings:", *warnings])

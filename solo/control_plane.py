@@ -28,7 +28,7 @@ from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 from kubeclient.views import Meta
 from serving.http_server import App, HttpServer, HttpsServer
-from solo import bootstrap_cache as keeping
+from solo import bootstrap_cache
 from solo.bootstrap_cache import BootstrapCache
 from solo.fault_injection import FaultInjector
 from solo.memory_transport import cluster_loop
@@ -70,7 +70,7 @@ class ControlPlane:
     """
 
     def __init__(self, folder: Path, clock: Clock, kept: BootstrapCache | None = None) -> None:
-        """`kept` is what an earlier start has saved, see `bootstrap_cache.py`."""
+        """`cache` was saved by an earlier start; see `bootstrap_cache.py`."""
         self.folder = folder
         self.kept = kept
         self.clock = clock
@@ -95,9 +95,9 @@ class ControlPlane:
             (self.folder / f"{name}.crt").write_bytes(pair.certificate)
             (self.folder / f"{name}.key").write_bytes(pair.key)
         self.write_tokens()
-        objects = keeping.restore(self.kept)
+        objects = bootstrap_cache.restore(self.kept)
         machine = StoreMachine()
-        fill(machine, keeping.with_timestamps(objects, self.clock.now()))
+        fill(machine, bootstrap_cache.with_timestamps(objects, self.clock.now()))
         start_datastore(loop, self.clock, self._rng, machine)
         app = await self.start_apiserver(options.parse(self._flags()), 6443, bool(objects))
         if not objects:
@@ -109,11 +109,10 @@ class ControlPlane:
             await client.create(CLASSES, storage)
             service_cidr = await client.get(f"{SERVICE_CIDRS}/kubernetes")
             meta = Meta("kubernetes", uid=service_cidr["metadata"]["uid"])
-            for patch in readiness_patches(
-                meta, [], self.clock.now()
-            ):  # or else the controller would write them in every start
+            # Otherwise the controller would write these at every start.
+            for patch in readiness_patches(meta, [], self.clock.now()):
                 await client.patch(patch.path, patch.body)
-            self.kept = await keeping.capture(f"http://{STORE}:2379", self.clock)
+            self.kept = await bootstrap_cache.capture(f"http://{STORE}:2379", self.clock)
         directory = self.folder
         ca = directory / "ca.crt"
         accounts = f"--root-ca-file={ca}", f"--service-account-private-key-file={directory / 'sa.key'}"

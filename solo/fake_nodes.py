@@ -29,7 +29,7 @@ PODS = "/api/v1/pods"
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
 #: The most writes at the same time.
 MAX_CONCURRENT_WRITES = 32
-#: The longest pause before a failed write is repeated.
+#: The maximum delay before a failed write is retried.
 RETRY_SECONDS = 10.0
 NODE_NETWORK, POD_NETWORK = "10.1.0.0", "10.244.0.0"
 
@@ -57,17 +57,17 @@ class FakeNodes:
         self._pods.add_index("node", lambda pod: (pod.spec.nodeName,))
         self._nodes: Informer[Node] = Informer(client, "/api/v1/nodes", Node, clock)
         self._nodes.add_handler(self._on_node)
-        #: By uid of the pod, also below.
+        #: This and the next are keyed by pod UID.
         self._lives: dict[str, PodLifecycle] = {}
         self._acting: dict[str, asyncio.Task[None]] = {}
         self._addresses, self._node_addresses = count(1), count(1)
-        #: What the test has said about pods; later rules take precedence. Call `follow` to add one.
+        #: The test's pod behaviour rules; later ones take precedence. Use `add_rule` to add one.
         self.rules: list[pod_behavior.BehaviorRule] = []
 
     async def start(self) -> None:
-        spawn(self._pods.run(), "the nodes' pods")
-        spawn(self._nodes.run(), "the nodes themselves")
-        spawn(self._heartbeat_loop(), "the nodes' leases")
+        spawn(self._pods.run(), "fake nodes: pod informer")
+        spawn(self._nodes.run(), "fake nodes: node informer")
+        spawn(self._heartbeat_loop(), "fake nodes: heartbeats")
         await self._pods.synced.wait()
         await self._nodes.synced.wait()
 
@@ -78,7 +78,7 @@ class FakeNodes:
         self._names |= {name: next(self._node_addresses) for name in names}
         await asyncio.gather(*(self._add(name, capacity, labels) for name in names))
         for pod in self._pods.values():
-            if pod.metadata.uid not in self._acting:  # it may have named its node before that was there
+            if pod.metadata.uid not in self._acting:  # it may have been bound before its node existed
                 self._on_pod(None, pod)
 
     async def _add(self, name: str, capacity: dict[str, str], labels: dict[str, str]) -> None:
@@ -93,7 +93,7 @@ class FakeNodes:
     def silence(self, name: str, is_silent: bool) -> None:
         """Stops or resumes a node's heartbeats and status updates, to simulate an outage."""
         (self._silent.add if is_silent else self._silent.discard)(name)
-        self._on_node(None, self._nodes.get(name))  # orders may have come meanwhile
+        self._on_node(None, self._nodes.get(name))  # volume requests may have arrived meanwhile
 
     async def _heartbeat_loop(self) -> None:
         while True:
@@ -112,7 +112,7 @@ class FakeNodes:
         node = self._nodes.get(name)
         self._on_node(None, node)  # redoes failed volume replies from the current request
         if node is not None and node.is_silent:
-            # The node controller has given up the node and called its pods unready: the node says how they are.
+            # The node controller has marked the node Unknown and its pods not ready, so report their real status.
             status = {"status": {"conditions": conditions(timestamps.format(self._clock.now()))}}
             await self._write(self._client.patch, f"/api/v1/nodes/{name}/status", status, once=True)
             for pod in self._pods.indexed("node", name):
@@ -217,7 +217,7 @@ class FakeNodes:
         meta = life.pod.metadata
         if meta.deletionTimestamp is None:
             self._stop(meta.uid)
-            self._acting[meta.uid] = spawn(self._live(life), f"play {life.pod.metadata.key}")
+            self._acting[meta.uid] = spawn(self._live(life), f"simulate {life.pod.metadata.key}")
 
     async def _live(self, life: PodLifecycle) -> None:
         due: float | None = 0.0
@@ -226,14 +226,14 @@ class FakeNodes:
                 await self._clock.sleep_exactly(due)
             await self._wait_until_node_up(life.pod)
             is_local = any(one.image.startswith(toolbox_image.REGISTRY) for one in life.pod.spec.containers)
-            if life.phase == "Pending" and (is_local or life.known):  # what is known may be of an earlier image
+            if life.phase == "Pending" and (is_local or life.known):  # it may have been inferred from an earlier image
                 try:
                     life.known = await toolbox_image.behaviour(self._client, life.pod.metadata.path(PODS))
                 except failures():  # if the pod has gone, the watch ends this task
                     due = RETRY_SECONDS
                     continue
             due = life.go_on(self.script(life.pod), self._clock.now())
-            if not life.state or not await self._report(life):  # without a state, nobody has done anything for it
+            if not life.state or not await self._report(life):  # no state: nothing to report yet
                 return
             if self._has_events and (events := life.events()):
                 node = life.pod.spec.nodeName
@@ -249,9 +249,8 @@ class FakeNodes:
         if seconds := self.script(pod).end_after:
             await self._clock.sleep_exactly(seconds)
         await self._wait_until_node_up(pod)
-        if (
-            pod.metadata.finalizers and pod.status.phase not in TERMINAL_PHASES
-        ):  # it stays, and its Job may wait for its end
+        # A finalizer keeps the pod, and its Job may be waiting for a terminal phase.
+        if pod.metadata.finalizers and pod.status.phase not in TERMINAL_PHASES:
             life = self._lives.get(pod.metadata.uid) or self._new_lifecycle(pod)
             life.kill(self._clock.now())
             await self._report(life)
@@ -270,8 +269,10 @@ class FakeNodes:
     async def _write(
         self, request: Callable[..., Awaitable[Any]], path: str, *arguments: Any, once: bool = False
     ) -> bool:
-        """Returns False if the object has gone, or is not what it was. After other failures it tries again, as a
-        kubelet does: a webhook may be down. What each beat repeats anyway is tried `once`.
+        """Sends a write, retrying as a kubelet does, since a webhook may be down. Returns False if the object is gone
+        or has changed.
+
+        `once` disables retries, for writes that the next heartbeat repeats anyway.
         """
         for attempt in count():
             try:
@@ -292,7 +293,7 @@ def conditions(at: str) -> list[Obj]:
     """Returns the conditions of a healthy node, with the timestamp `at`."""
     pressures = {"MemoryPressure": "SufficientMemory", "DiskPressure": "NoDiskPressure", "PIDPressure": "SufficientPID"}
     states = [("Ready", "True", "Ready"), *((kind, "False", f"Has{reason}") for kind, reason in pressures.items())]
-    common = {"message": "played by skiff", "lastHeartbeatTime": at, "lastTransitionTime": at}
+    common = {"message": "simulated by skiff", "lastHeartbeatTime": at, "lastTransitionTime": at}
     return [{"type": kind, "status": status, "reason": f"Kubelet{reason}", **common} for kind, status, reason in states]
 
 

@@ -65,7 +65,7 @@ class Fault:
     code: int | None = None
     #: The delay of the response.
     seconds: float = 0.0
-    #: For how many more requests; None: without end.
+    #: How many more requests it applies to; None means unlimited.
     times: int | None = None
     #: The ID by which the test removes the fault.
     number: int = 0
@@ -131,7 +131,7 @@ class FaultInjector:
     def __init__(self, app: App, revision: Callable[[], int]) -> None:
         self._app = app
         self.revision = revision
-        #: All that are open at present.
+        #: The open client connections.
         self.connections: Collection[Any] = ()
         #: A request is added when its response starts, or when it ends without a response.
         self.requests: deque[RecordedRequest] = deque(maxlen=MAX_RECORDED_REQUESTS)
@@ -227,7 +227,7 @@ async def _send_error(code: int, target: RequestInfo, send: Any) -> None:
     elif code == 410:
         error = errors.expired("too old resource version")  # clients must list again
     else:
-        error = errors.from_body(code, "the test refuses this request")
+        error = errors.from_body(code, "fault injected by the test")
     body: Obj = error.body()
     if code == 410 and target.verb == "watch":  # the apiserver, too, says this in an event
         code, body = 200, {"type": "ERROR", "object": body}

@@ -52,7 +52,7 @@ class Original:
 
     def make(self) -> None:
         """Starts the cluster and leaves the process without threads, ready to fork. Exits if stdin closes meanwhile."""
-        definitions.file()  # says what a new clone lacks; the apiserver would try again for ever
+        definitions.file()  # fails clearly in an unbuilt clone, where the apiserver would retry forever
         self.loop.add_reader(sys.stdin, sys.exit)
         self.loop.run_until_complete(self._make())
         self.loop.remove_reader(sys.stdin)
@@ -71,7 +71,7 @@ class Original:
         """Forks a cluster for each connection. Returns when stdin closes, that is when the parent process exits."""
         freeze_gc()
         is_first = True
-        signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel removes forks that have ended
+        signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel reaps exited forks
         while True:
             ready, _, _ = select.select([listener, sys.stdin], [], [])
             if sys.stdin in ready:
@@ -122,7 +122,7 @@ class Original:
 async def start_fake_nodes(
     loop: ClusterLoop, client: RestClient, clock: ClusterClock, count: int, folder: Path
 ) -> FakeNodes:
-    """Starts `count` simulated nodes. `folder` holds the serving certificate and key for their kubelet API."""
+    """Starts `count` simulated nodes. `directory` holds the serving certificate and key for their kubelet API."""
     fake_nodes = FakeNodes(client, clock, has_events=True)
     await fake_nodes.start()
     await fake_nodes.add([f"node-{number}" for number in range(1, count + 1)], {}, {})

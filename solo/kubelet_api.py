@@ -35,7 +35,7 @@ class FakeKubeletApi:
         self._streaming = StreamingServer(self, clock)
 
     async def start(self, folder: Path) -> int:
-        """Starts the HTTPS server and returns its port. `folder` holds the serving certificate and key."""
+        """Starts the HTTPS server and returns its port. `directory` holds the serving certificate and key."""
         await self._streaming.start(ADDRESS, 0)
         server = HttpsServer(
             own_process_only(self), ADDRESS, 0, folder / "server.crt", folder / "server.key", clock=self._clock
@@ -56,7 +56,7 @@ class FakeKubeletApi:
                     self._find(namespace, name, "")
                     await self._join(scope, "portforward", f"{namespace}/{name}", query)
                 case _:
-                    raise KubeletError(501, "played nodes only answer logs, exec, attach and port-forward")
+                    raise KubeletError(501, "simulated nodes only support logs, exec, attach and port-forward")
         except KubeletError as error:
             await health.send_response(send, error.code, error.text)
 
@@ -80,7 +80,7 @@ class FakeKubeletApi:
         await send({"type": "http.response.body", "body": b""})
 
     def _log(self, pod: pod_behavior.Pod, query: Mapping[str, list[str]]) -> bytes:
-        """All lines have the time at which the pod has started."""
+        """Returns the pod's configured log. All lines have the pod's start time."""
         lines = self._players.script(pod).logs.splitlines()
         options = log_options({name: values[0] for name, values in query.items()}, self._clock.now())
         if options.tail is not None:
@@ -110,7 +110,7 @@ class FakeKubeletApi:
         write, text = channels.stdout, result
         if text is None:
             write = channels.stderr or write
-            text = f"{ticket.command[0]}: this node is played, and has no answer to this\n"
+            text = f"{ticket.command[0]}: no output is configured for this command on a simulated node\n"
         if write is not None:
             await write(text.encode())
         return COMMAND_NOT_FOUND if result is None else 0

@@ -1,11 +1,11 @@
 """An event loop with connections in memory, which continues to run in a fork of the process.
 
-    loop.offer("apiserver", protocol_factory)
+    loop.register_server("apiserver", protocol_factory)
     await loop.create_connection(client_factory, "apiserver", 80)
 
 Tasks, timers and open connections are Python objects, so a fork has copies of them. Only the selector belongs to the
-kernel; `renew` creates a new one. The loop's time stands still while it does not run: a timer that was due in a minute
-is due a minute after the fork, however long the original process had waited.
+kernel; `after_fork` creates a new one. The loop's clock is frozen while it does not run: a timer that was due in a
+minute is due a minute after the fork, however long the parent process had waited.
 """
 
 import asyncio
@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-#: If the reader has more bytes to take than this, the writer pauses until it has taken them.
+#: The writer is paused while more than this many bytes are unread.
 HIGH_WATER = 1 << 20
 #: Seconds. A timer that is due sooner counts as work in progress, so the loop is not idle.
 IDLE_THRESHOLD_SECONDS = 0.02
@@ -23,10 +23,10 @@ Factory = Callable[[], asyncio.BaseProtocol]
 
 
 class _Selector(selectors.DefaultSelector):
-    """Calls `at_rest` when the loop has nothing to do except wait."""
+    """Calls `on_idle` when the loop is about to block."""
 
     def __init__(self, at_rest: Callable[[], bool]) -> None:
-        """`at_rest` returns True if it has woken a task; then the loop does not wait."""
+        """`on_idle` returns True if it has woken a task; the loop then does not block."""
         super().__init__()
         self.at_rest = at_rest
 
@@ -120,7 +120,7 @@ class ClusterLoop(asyncio.SelectorEventLoop):
 
     def renew(self) -> None:
         """Recreates the selector and thread pool in a forked child. Call it before the loop runs again."""
-        assert self._left_at is not None, "leave() comes before the fork"
+        assert self._left_at is not None, "before_fork() was not called"
         self._stood_still += super().time() - self._left_at
         self._left_at = None
         self._threads = ThreadPoolExecutor(4)
@@ -222,7 +222,7 @@ class MemoryTransport(asyncio.Transport):
         if self._held or self.peer._is_closing:
             self._look()
 
-    # The end
+    # Closing
 
     def is_closing(self) -> bool:
         return self._is_closing

@@ -26,13 +26,13 @@ EXIT_CODE = "testing.skiff.dev/exit-code"
 LOGS = "testing.skiff.dev/logs"
 #: Annotations: quantities that all containers of the pod use together, for `kubectl top` and autoscalers.
 CPU, MEMORY = "testing.skiff.dev/cpu", "testing.skiff.dev/memory"
-#: Each of these annotations sets the field of Script that has its name, unless its value cannot be read.
+#: Each annotation sets the PodBehavior field of the same name. Invalid values are ignored.
 _PARSERS: dict[str, Callable[[str], object]] = {AFTER: float, READY_AFTER: float, END_AFTER: float, EXIT_CODE: int}
 _PARSERS |= {STATE_ANNOTATION: str, LOGS: str, CPU: Quantity.parse, MEMORY: Quantity.parse}
 #: These end the whole pod, whatever its restartPolicy says.
 TERMINAL_STATES = ("Completed", "Failed", "Evicted")
 POD_STATES = (*TERMINAL_STATES, "Running", "Pending", "NotReady", "CrashLoopBackOff", "OOMKilled", "ImagePullBackOff")
-#: These fields of a Script change what a pod does that runs already.
+#: The PodBehavior fields that affect a pod that is already running.
 LIFECYCLE_FIELDS = frozenset(("fate", "after", "ready_after", "exit_code"))
 
 
@@ -75,7 +75,7 @@ class Pod(msgspec.Struct):
 class PodBehavior:
     """The simulated behaviour of a pod: state, timing, logs, exec output, ports and resource usage."""
 
-    #: One of FATES.
+    #: One of POD_STATES.
     fate: str = "Running"
     #: Seconds from each start of the containers to their end, and until they are ready.
     after: float = 0.0
@@ -109,20 +109,20 @@ class BehaviorRule:
     """Overrides of the simulated behaviour for the pods that match a label selector."""
 
     pods: Selector
-    #: Fields of Script by name. What is missing stays as earlier rules say.
+    #: PodBehavior fields by name. Others keep the values of earlier rules.
     said: Mapping[str, Any]
 
 
 def script(pod: Pod, rules: Sequence[BehaviorRule] = (), known: Mapping[str, Any] | None = None) -> PodBehavior:
-    """Returns a pod's simulated behaviour. Annotations override rules, and later rules override earlier rules.
+    """Returns a pod's simulated behaviour.
 
-    `known` holds defaults for fields of `PodBehavior`.
+    Annotations override rules, later rules override earlier ones, and rules override `defaults`.
     """
     belongs_to_job = any(owner.kind == "Job" for owner in pod.metadata.ownerReferences)
     fields: dict[str, Any] = {"fate": "Completed" if belongs_to_job else "Running", **(known or {})}
     for rule in rules:
         if rule.pods.matches(pod.metadata.labels):
-            # The first pattern that fits a command answers it, so the later rule's patterns come first.
+            # The first matching pattern wins, so the later rule's patterns come first.
             commands = {**rule.said.get("commands", {}), **fields.get("commands", {}), **rule.said.get("commands", {})}
             ports = {**fields.get("ports", {}), **rule.said.get("ports", {})}
             fields |= {**rule.said, "commands": commands, "ports": ports}

@@ -22,7 +22,7 @@ TERMINAL_PHASES = ("Succeeded", "Failed")
 class PodLifecycle:
     """The state machine of a simulated pod. All its containers behave alike.
 
-    Call `go_on`, then write `status`. Repeat after the returned delay, or when the configured behaviour changes.
+    Call `step`, then write `status`. Repeat after the returned delay, or when the configured behaviour changes.
     """
 
     pod: Pod
@@ -30,7 +30,7 @@ class PodLifecycle:
     phase: str = "Pending"
     #: What `state` of the containers shows, as in the API.
     state: Obj = field(default_factory=dict)
-    #: How the containers have ended before their last start.
+    #: The containers' `lastState`.
     last: Obj = field(default_factory=dict)
     started_at: float = 0.0
     restarts: int = 0
@@ -42,7 +42,7 @@ class PodLifecycle:
     seen_at: str = ""
     #: The status of each condition, and since when it has had it.
     since: dict[str, tuple[str, str]] = field(default_factory=dict)
-    #: What `toolbox_image.py` knows of the pod.
+    #: The behaviour that `toolbox_image.py` inferred from the spec.
     known: Obj = field(default_factory=dict)
     #: When the node first saw the pod; activeDeadlineSeconds counts from then.
     taken_at: float = 0.0
@@ -110,7 +110,7 @@ class PodLifecycle:
         if verdict := self.verdict:
             return [("Warning" if verdict["reason"] == "Evicted" else "Normal", verdict["reason"], verdict["message"])]
         if waiting is None:
-            why = self.known.get("why", "the test wants it")
+            why = self.known.get("why", "simulated by the test")
             is_unhealthy = self.runs and not self.is_ready
             return [("Warning", "Unhealthy", f"Readiness probe failed: {why}")] if is_unhealthy else []
         if waiting["reason"] == "CrashLoopBackOff":
@@ -129,7 +129,10 @@ class PodLifecycle:
         return f"{meta.name}_{meta.namespace}({meta.uid})"
 
     def _end(self, script: PodBehavior, now: float) -> float | None:
-        """The containers end, and start again if the pod's restartPolicy says so: at once, then after a back-off."""
+        """Terminates the containers.
+
+        If the restartPolicy allows, they restart immediately the first time, then with back-off.
+        """
         self.is_ready = False
         code = {"Completed": 0, "OOMKilled": KILLED, "Evicted": KILLED}.get(script.fate, script.exit_code)
         reason = "OOMKilled" if script.fate == "OOMKilled" else "Error" if code else "Completed"

@@ -18,7 +18,7 @@ class PodPorts:
     def __init__(self, players: FakeNodes, clock: Clock) -> None:
         self._players = players
         self._clock = clock
-        #: The servers of pages, by text.
+        #: Static HTTP servers, by response body.
         self._pages: dict[str, HttpServer] = {}
 
     async def at(self, address: str, port: int) -> int:

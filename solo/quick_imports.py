@@ -24,14 +24,17 @@ if TYPE_CHECKING:
     #: Path, time and size of a module's source, where Python caches its code, and whether it is a package.
     Module: TypeAlias = tuple[str, int, int, str | None, bool]
 
-#: With more new results than these, the file is written again.
+#: The cache file is rewritten after more misses than this.
 FEW = 20
 #: The most files that are kept, of about 15 MB each.
 MAX_FILES = 4
 
 
 class Keeper:
-    """A `sys.meta_path` finder that loads modules from the cache file. Call `begin` before the imports, `end` after."""
+    """A `sys.meta_path` finder that loads modules from the cache file.
+
+    Call `install` before the imports, `uninstall` after.
+    """
 
     def __init__(self, path: str | os.PathLike[str]) -> None:
         self._path = os.fspath(path)
@@ -70,18 +73,20 @@ class Keeper:
         self._modules, self._codes, self._kept = {}, {}, None
 
     def recall(self) -> Any:
-        """Returns the value that an earlier start passed to `remember`, or None if any of its modules has changed."""
+        """Returns the value that an earlier start passed to `store_value`, or None if any of its modules has
+        changed.
+        """
         others = (self._modules[name] for name in self._codes)
         if not self._has_changed and all(known is not None and _is_unchanged(known) for known in others):
             self._result = self._kept
         return self._result
 
     def remember(self, result: Any) -> None:
-        """Stores a value in the cache; call it before `end`.
+        """Stores a value in the cache; call it before `uninstall`.
 
         `result` must consist of plain types and depend only on the modules.
         """
-        if result is self._result and self._has_changed:  # a module that was imported after `recall` has changed
+        if result is self._result and self._has_changed:  # a module imported after `load_value` has changed
             result = None
         if result is not self._result:
             self._news += FEW + 1
@@ -111,7 +116,7 @@ class Keeper:
 
         directory, new = os.path.dirname(self._path), f"{self._path}.new"
         os.makedirs(directory, mode=0o700, exist_ok=True)
-        # Opened before the work, which would be useless if the folder is read-only.
+        # Opened first, to skip the work if the directory is read-only.
         with open(os.open(new, os.O_WRONLY | os.O_CREAT, 0o600), "wb") as file:
             try:
                 fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -45,7 +45,7 @@ def _sum(pods: Mapping[tuple[str, str], Mapping[str, ResourceUsage]], now: float
 async def serve(players: FakeNodes, client: RestClient, clock: Clock, folder: Path) -> None:
     """Opens the API's port, and returns when the apiserver forwards requests to it.
 
-    `folder` has the server's certificate and key.
+    `directory` has the server's certificate and key.
     """
     app = HealthApp(api=ResourceMetricsApi(client, partial(simulated_usage, players, clock)))
     server = HttpsServer(own_process_only(app), ADDRESS, 0, folder / "server.crt", folder / "server.key", clock=clock)

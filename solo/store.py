@@ -60,7 +60,7 @@ class SingleMember:
         callback(True, self.term)
 
     async def _refuse(self, *_: Any, **__: Any) -> Any:
-        raise precondition("this store has one member only")
+        raise precondition("this datastore supports only one member")
 
     add_member = remove_member = promote_member = update_member = transfer_leader = _refuse
 

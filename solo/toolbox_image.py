@@ -16,9 +16,9 @@ from apimachinery.quantity import Quantity
 from kubeclient.rest import RestClient
 
 REGISTRY = "skiff.local/"
-#: How a command writes the page that the server shows, and the paths that the server knows.
+#: The redirect with which a command writes the served page, and the paths that the server serves.
 WRITTEN, PATHS = " > /www/index.html", ("/", "/index.html", "/cgi-bin/hostname")
-#: Programs that end at once, with their exit codes; all others run on.
+#: Commands that exit immediately, with their exit codes. All others keep running.
 ENDING = {"true": "0", "echo": "0", "date": "0", "seq": "0", "env": "0", "false": "1"}
 REFUSED = "connect: connection refused"
 BehaviorFields = dict[str, Any]
@@ -29,7 +29,7 @@ class MissingConfigError(Exception):
 
 
 async def behaviour(client: RestClient, path: str) -> BehaviorFields:
-    """Fetches the pod at `path` and returns its simulated behaviour as fields of `Script`. Raises StatusError."""
+    """Fetches the pod at `path` and returns its simulated behaviour as fields of `PodBehavior`. Raises StatusError."""
     pod, data = await client.get(path), {}
     for kind in ("configmap", "secret"):
         for one in (await client.get(f"{path.rpartition('/pods/')[0]}/{kind}s")).get("items") or ():
@@ -39,7 +39,7 @@ async def behaviour(client: RestClient, path: str) -> BehaviorFields:
     except MissingConfigError as error:
         return {"fate": "Pending", "why": str(error)}
     except (ValueError, LookupError):
-        return {}  # what nobody here understands just runs
+        return {}  # unrecognized commands just keep running
 
 
 def infer_pod_behavior(pod: Obj, data: Mapping[tuple[str, str], Mapping[str, str]]) -> BehaviorFields:

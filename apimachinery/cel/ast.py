@@ -104,7 +104,7 @@ class StructNode(CelNode):
 
 @dataclass(slots=True, eq=False)
 class Comprehension(CelNode):
-    """The loop into which macros over lists and maps are expanded. `second` is the second variable or ""."""
+    """The loop into which macros over lists and maps are expanded. `iter_var2` is the second variable or ""."""
 
     over: CelNode
     first: str

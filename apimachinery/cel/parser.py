@@ -116,7 +116,7 @@ class _Parser:
         token = self._next
         sign = token.text
         if self._take("("):
-            # Done here and not in `_primary`, so that the most frequent nesting uses less of Python's stack.
+            # Done here and not in `_parse_primary`, so that the most frequent nesting uses less stack.
             tree = self._expression()
             self._expect(")")
             return self._postfix(tree)

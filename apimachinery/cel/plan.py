@@ -2,7 +2,7 @@
 
 A closure gets a frame: a list with the remaining budget, the variables, and a slot for each loop variable. Fixed costs
 are added up while planning and charged at the beginning of each branch; costs that depend on values are charged where
-they occur. The numbers are upstream's (see `estimate`), since users write their expressions for these limits.
+they occur. The numbers are upstream's (see `estimate_cost`), since users write expressions for these limits.
 """
 
 from collections.abc import Callable

@@ -10,11 +10,11 @@ from typing import Any
 from apimachinery.cel.errors import CelError
 from component_base.free_memory import empty_at_rest
 
-#: How many bytes a pattern may use, mostly for states that it remembers while it searches. Few need the larger number,
-#: so few of those are kept: all together take at most 64 MB each.
+#: Memory limits per pattern, mostly for states cached during a search. Few patterns need the larger limit. Each of the
+#: two caches takes at most 64 MB.
 _USUAL_BYTES, _MOST_BYTES = 256 << 10, 8 << 20
 _CACHE_BYTES = 64 << 20
-#: RE2 needs seconds to refuse much longer patterns.
+#: RE2 needs seconds to reject much longer patterns.
 _MAX_PATTERN_LENGTH = 16 << 10
 _TOO_LARGE = "pattern too large"
 #: A single byte in RE2, even of a longer character. Go's regexp does not have it.

@@ -42,7 +42,7 @@ class Timestamp(Opaque):
 
     cel_type: ClassVar[Type] = types.TIMESTAMP
     nanoseconds: int
-    #: Minutes east of UTC, as it was written. Only its text shows them.
+    #: The UTC offset as written; it affects only the string form.
     east: int = field(default=0, compare=False)
 
     def is_zero(self) -> bool:

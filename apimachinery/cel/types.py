@@ -198,7 +198,7 @@ class Unifier:
         return one.kind is other.kind and one.name == other.name and self._fit_all(one.params, other.params)
 
     def _bind(self, what: Type, to: Type) -> tuple[bool, bool]:
-        """Whether `to` can replace `what`, and whether `what` was bound before."""
+        """Binds a type parameter. Returns whether that succeeded, and whether it was bound before."""
         if what == to:
             return True, True
         bound = self._bound.get(to)

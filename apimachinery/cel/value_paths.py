@@ -6,7 +6,7 @@ class ValuePath:
 
     cel-go stores paths in slices that share memory: a second step from one place overwrites the first one, also in
     paths that contain it. That is why it estimates `x.v.all(y, y == x.w)` with the size of `x.w` instead of `x.v`.
-    Whether a definition is accepted depends on the estimate, so this class behaves in the same way.
+    Whether a CRD is accepted depends on the estimate, so this class behaves in the same way.
     """
 
     __slots__ = ("_length", "_steps")

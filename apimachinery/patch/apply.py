@@ -22,7 +22,10 @@ _BEFORE = "before-first-apply"
 
 
 def _parse(data: bytes) -> tuple[Any, list[str]]:
-    """A body that looks like JSON may still be YAML (`{"a": 1,}`), which tells the lines of duplicate fields."""
+    """Parses as JSON if possible.
+
+    Falls back to YAML, which accepts `{"a": 1,}` and reports the lines of duplicate fields.
+    """
     if data[:1] == b"{":
         try:
             config, duplicates = parse(data, "application/json")
@@ -110,7 +113,7 @@ def apply(
         found = managed_fields.compared(info, managers, before, merged, ignored)
         managers, conflicts = managed_fields.take_ownership(managers, found, without=applier)
         if conflicts and not force and manager == last_applied.KUBECTL:
-            # Not those between kubectl's server-side apply and its own earlier client-side apply.
+            # Ignore conflicts with kubectl's own earlier client-side apply.
             earlier = last_applied.owned(current, info.api_version, root)
             rest = {one: fieldset.difference(owned.fields, earlier) for one, owned in conflicts.items()}
             conflicts = {one: structs.replace(conflicts[one], fields=fields) for one, fields in rest.items() if fields}

@@ -8,7 +8,7 @@ from apimachinery.decode import Decoded, HasGroupVersionKind, typed
 from apimachinery.fields import Path
 from apimachinery.schema.nodes import DecodeError, TypeMismatchError
 
-#: Go's words for a map and a list that are needed, by the beginning of the type, and for what was given.
+#: Go's kind names: the expected one by the first two characters of the Go type, the actual one by Python type.
 _NEEDED = {"ma": "map", "[]": "slice"}
 _GIVEN = {str: "string", bool: "bool", int: "int64", float: "float64", list: "slice", dict: "map"}
 
@@ -18,8 +18,8 @@ def retyped(
 ) -> Decoded:
     """Decodes a patched object against its schema and drops unknown fields.
 
-    Raises StatusError 422 that quotes `shown()`. Parts shared with the object `before` the patch are not checked again.
-    Upstream converts the result of a `strategic` patch without JSON, so its messages differ.
+    Raises StatusError 422 that quotes `bad_value()`. Parts shared with the object `before` the patch are not checked
+    again. Upstream converts the result of a `strategic` patch without JSON, so its messages differ.
     """
     try:
         return typed(info, patched, known=before or {})

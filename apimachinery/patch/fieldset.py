@@ -153,7 +153,7 @@ def parse(root: Any) -> Node:
     Raises ValueError or TypeError if it is malformed.
     """
     if not isinstance(root, dict) or not all(map(_ELEMENT.fullmatch, root)):
-        raise ValueError("no set of fields")
+        raise ValueError("invalid fieldsV1")
     return {_unescaped(step): parse(node) for step, node in root.items()}
 
 

@@ -103,7 +103,7 @@ def _find(place: Any, pointer: Any) -> tuple[Any, str]:
 
 
 def _step(container: Any, key: str, more: int = 0) -> Any:
-    """The key in a map, or the index in a list of so many `more` items. Raises LookupError."""
+    """Returns the map key or list index, as if the list had `extra` more items. Raises LookupError."""
     if isinstance(container, dict):
         return key
     size = len(container) + more if isinstance(container, list) else 0

@@ -1,7 +1,7 @@
 """The annotation in which client-side apply stores the last configuration, and how server-side apply uses it.
 
-A user who switches to server-side apply with the manager `kubectl` gets no conflicts with his earlier self. The
-annotation is kept up to date, so that he can switch back.
+Switching to server-side apply with the manager `kubectl` causes no conflicts with earlier client-side applies. The
+annotation is kept up to date, so that users can switch back.
 """
 
 from typing import Any

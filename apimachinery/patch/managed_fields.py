@@ -133,7 +133,7 @@ def read(entries: Any, trusted: bool = False) -> Managers:
 
 
 def write(managers: Managers, held: Any = ()) -> list[dict[str, Any]]:
-    """Serializes managers to managedFields entries in canonical order, reusing unchanged sets of the stored `held`."""
+    """Serializes managers to managedFields entries in canonical order, reusing unchanged sets of `stored`."""
     settled = {id(entry.get("fieldsV1")) for entry in held or ()}
     entries = []
     for manager, owned in managers.items():
@@ -212,7 +212,7 @@ def compared(
     """Diffs two objects in every API version that a field manager has used."""
     equal = eq if info.custom is None else same  # other kinds have no field for both 1 and true
     found = structured_merge.compare(before, after, root(info), equal).without(ignored)
-    # Without any conversion, the versions of a custom kind may still differ in what is atomic.
+    # Without any conversion, the versions of a custom resource may still differ in what is atomic.
     known = [one.api_version for one in info.custom.versions.values()] if info.custom else info.strategy.conversions
     for version in {one.api_version for one in managers.values()}.intersection(known) - {info.api_version}:
         old, new = (
@@ -328,8 +328,8 @@ def _creator_fields(info: ResourceInfo, obj: dict[str, Any]) -> Fields:
 
 
 def _outline(obj: dict[str, Any]) -> dict[str, Any]:
-    """The object without what does not matter for its fields: its identity, and in maps of texts all but which
-    values are empty.
+    """Reduces an object to what determines its field set: drops identity fields, and replaces non-empty values in
+    string maps with "x".
     """
     metadata = dict(obj.get("metadata") or ())
     for name in IDENTITY.intersection(metadata):

@@ -17,7 +17,7 @@ _REPLICAS: fieldset.Node = {"f:spec": {"f:replicas": {}}}
 
 
 def _replicas(info: ResourceInfo, api_version: str) -> fieldset.Node:
-    """The field with the number of replicas; each version of a custom kind has its own, or none."""
+    """The field with the number of replicas; each version of a CRD has its own, or none."""
     if info.custom is None:
         return _REPLICAS
     version = info.custom.versions.get(api_version.rpartition("/")[2])

@@ -41,7 +41,7 @@ class CanonicalizedValue(Struct, frozen=True, eq=False):
 
 DEDUCED = Field("", DeducedNode())
 NOTHING = ExplicitEmpty()
-#: Not None, since null is a possible value in some custom kinds and lists.
+#: Not None, since null is a possible value in some custom resources and lists.
 _ABSENT = object()
 _WITH_PARTS = (ObjectNode, MapNode, ListNode, DeducedNode)
 _SCALARS = frozenset((str, int, bool, float))
@@ -121,9 +121,8 @@ def _part_at(typed: Field, step: str) -> Field:
 def element(item: Any, typed: Field) -> str:
     """The path element of a list item; missing keys are left out. Check the item with `element_error` first."""
     names = _key_names(typed)
-    item = (
-        item.value if isinstance(item, CanonicalizedValue) else item
-    )  # an atomic one, such as an owner with a null in it
+    if isinstance(item, CanonicalizedValue):  # an atomic item, such as an owner reference with a null in it
+        item = item.value
     if not names:
         return fieldset.value(item)
     keys = {}
@@ -193,7 +192,7 @@ def compare(old: Any, new: Any, typed: Field, equal: Callable[[Any, Any], bool] 
 
 
 def _compare(old: Any, new: Any, typed: Field, path: Path, found: Comparison) -> None:
-    """Notes what differs between two values that are not equal."""
+    """Records the differences between two unequal values."""
     if old is _ABSENT or new is _ABSENT:
         whole, fields = (new, found.added) if old is _ABSENT else (old, found.removed)
         fieldset.graft(fields, path, _whole(whole, typed))
@@ -215,7 +214,7 @@ def _compare(old: Any, new: Any, typed: Field, path: Path, found: Comparison) ->
 
 
 def _check_managers(value: Any, typed: Field) -> None:
-    """Templates may have managedFields of any form, which nobody reads. Objects with a wrong one have no managers."""
+    """Raises MissingKeyError if a template's managedFields has a `fieldsV1` that is not a map."""
     if typed.name == "managedFields" and isinstance(value, list):
         for entry in value:
             if not isinstance((entry or {}).get("fieldsV1"), dict | None):
@@ -315,10 +314,10 @@ def merge(old: Any, new: Any, typed: Field) -> Any:
 
 
 def with_markers(value: Any, stated: Any, typed: Field) -> Any:
-    """Marks where the decoded `value` differs from `stated`, the value that the client sent.
+    """Marks where the decoded `value` differs from `applied`, the value that the client sent.
 
-    Inserts NOTHING where decoding dropped a value, and `CanonicalizedValue` where it canonicalized a value. Without
-    such differences, returns `value` itself.
+    Inserts EXPLICIT_EMPTY where decoding dropped a value, and `CanonicalizedValue` where it canonicalized a value.
+    Without such differences, returns `value` itself.
     """
     if value == stated:
         return value

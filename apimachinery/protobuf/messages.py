@@ -38,7 +38,7 @@ _NO_TIME = datetime(1, 1, 1, tzinfo=UTC)
 #: Smaller whole numbers are written without a decimal point or exponent.
 _WRITTEN_OUT = 1e21
 _PACKABLE = (IntegerNode, BooleanNode)
-#: The wire types of the fields in the messages of `_special`.
+#: The wire types of the fields in the messages of `_decode_special`.
 _PARTS = {TimeNode: {1: VARINT, 2: VARINT}, IntOrStringNode: {1: VARINT, 2: VARINT, 3: LENGTH}}
 PREFIX = b"k8s\0"
 
@@ -210,7 +210,7 @@ def _raw(raw: bytes) -> Any:
     try:
         return orjson.loads(raw)
     except orjson.JSONDecodeError as error:
-        raise WireError(f"embedded value is no JSON: {error}") from None
+        raise WireError(f"embedded value is not valid JSON: {error}") from None
 
 
 def _union(node: UnionNode, data: bytes, start: int, end: int) -> Any:

@@ -54,9 +54,9 @@ _KEPT_EMPTY = {
     # An empty list is an error, an absent one gets defaults.
     "io.k8s.api.autoscaling.v2.HPAScalingRules": ("policies",),
     "io.k8s.api.core.v1.NodeStatus": ("allocatable",),
-    # Admission refuses even an empty one, unless the pod's RuntimeClass has one, too.
+    # Admission rejects even an empty one, unless the pod's RuntimeClass has one, too.
     _POD_SPEC: ("overhead",),
-    # Ephemeral containers cannot have these fields: kept, so that validation can refuse even empty ones.
+    # Ephemeral containers cannot have these fields: kept, so that validation can reject even empty ones.
     "io.k8s.api.core.v1.EphemeralContainer": ("ports", "resizePolicy", "restartPolicyRules"),
 }
 #: Unstable kinds, and their lists, that differ from the stable ones.
@@ -90,7 +90,7 @@ class _Builder:
             self.nodes[name] = nodes.UnionNode(f"v1.JSONSchemaPropsOr{suffix}", schema, option, refusal=refusal)
 
     def build(self, at_once: bool) -> Types:
-        """With `at_once`, builds all types now, otherwise each at its first use; then the schemas stay in memory."""
+        """With `eager`, builds all types now, otherwise each at its first use; then the schemas stay in memory."""
         kinds: dict[GroupVersionKind, nodes.ObjectNode] = {}
         for name, schema in self._raw.items():
             node = self.nodes[name]
@@ -167,7 +167,7 @@ _prepared: dict[str, Any] = {}
 
 
 def compact_schemas() -> dict[str, Any]:
-    """The schemas of `served` without descriptions, for `prepare`."""
+    """The schemas of `served_schemas` without descriptions, for `prepare`."""
     return _without_descriptions(served())
 
 

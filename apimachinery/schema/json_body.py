@@ -28,7 +28,7 @@ def parse(data: bytes) -> Any:
 
 
 def _parse_slowly(data: bytes, complaint: str) -> Any:
-    """For texts that the fast parser refuses: repairs bad UTF-8 as Go does, and explains all other errors."""
+    """For texts that the fast parser rejects: repairs bad UTF-8 as Go does, and explains all other errors."""
     text = data.decode("utf-8", "replace")
     if "depth" in complaint.lower() or "recursion" in complaint.lower():
         raise BodySyntaxError("exceeded max depth")
@@ -49,7 +49,7 @@ def whole_number(digits: str) -> int | float:
 
 
 def _reject_constant(name: str) -> NoReturn:
-    raise BodySyntaxError(f"{name} is no value of JSON")
+    raise BodySyntaxError(f"{name} is not a valid JSON value")
 
 
 class _WithDuplicates(dict[str, Any]):
@@ -64,7 +64,7 @@ def duplicates(data: bytes, value: Any) -> list[str]:
 
     Most bodies need no second, slower parse: if `value` is encoded again, the length (without blanks) and the number of
     colons (without escapes) are the same unless a duplicate was dropped. A value that cannot be encoded again is nested
-    too deeply to be stored, and is refused here.
+    too deeply to be stored, and is rejected here.
     """
     try:
         written = orjson.dumps(value)

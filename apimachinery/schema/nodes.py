@@ -15,7 +15,7 @@ from msgspec import Struct
 from apimachinery import quantity, timestamps
 from apimachinery.fields import quote
 
-#: The place of the present value: the place above and one step (a field's or key's name, or an index); None at the top.
+#: A field path as a linked list: (parent path, field name, map key or index); None at the root.
 LinkedPath: TypeAlias = "tuple[LinkedPath, str | int] | None"
 _MAX_FINDINGS = 100
 #: Here an empty list of managers is a request to remove all of them. In a template it means nothing.
@@ -48,7 +48,7 @@ class DecodeReport(Struct):
     """Collects the fields dropped during decoding; strict field validation rejects unknown fields."""
 
     unknown: list[str] = []
-    #: Lists and maps that were sent empty and are stored as null or not at all, with their places.
+    #: Lists and maps that were sent empty and are stored as null or not at all, with their paths.
     emptied: list[tuple[LinkedPath, Any]] = []
     #: The value has only some of the fields, as in server-side apply: add no defaults.
     partial: bool = False
@@ -87,7 +87,7 @@ def json_type_name(value: Any) -> str:
 
 
 class SchemaNode:
-    """The base class of API field types. A value whose Python type is `exact` needs no decoding."""
+    """The base class of API field types. A value whose Python type is `exact_type` needs no decoding."""
 
     exact: type | None = None
     go_type: str = ""
@@ -324,16 +324,16 @@ class Field(Struct, frozen=True):
     drops_zero: bool = False
     #: The server writes the field even if nobody has set it.
     always: bool = False
-    #: With `always`: the server writes null, not the type's zero value.
+    #: With `always_written`: the server writes null, not the type's zero value.
     null: bool = False
-    #: For custom kinds: the value of an absent field.
+    #: For custom resources: the value of an absent field.
     default: Any = None
 
 
 class ObjectNode(SchemaNode):
-    """A struct. Types refer to each other, so `fields` is set later, or `fill` makes them at their first use."""
+    """A struct. Types refer to each other, so `fields` is set later, or built by `build_fields` on first use."""
 
-    #: For custom kinds: no field is written unless somebody has set it.
+    #: For custom resources: no field is written unless somebody has set it.
     custom: bool = False
 
     def __init__(self, name: str) -> None:
@@ -406,7 +406,7 @@ class UnionNode(SchemaNode):
     """A value that may be of one of several JSON types, such as a schema or a list of schemas.
 
     The server decodes it separately, and drops unknown fields in it without a message. A value of any other type is an
-    error if `refusal` is set; otherwise it counts as absent.
+    error if `type_error` is set; otherwise it counts as absent.
     """
 
     def __init__(self, go_type: str, *options: SchemaNode, refusal: str = "") -> None:

@@ -26,7 +26,7 @@ _FLOAT = re.compile(r"[-+]?(?:\.[0-9]+|[0-9]+(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?"
 
 
 class _Loader(_Base):  # type: ignore[misc]
-    """PyYAML's safe loader with other rules for scalars; it refuses all other tags."""
+    """PyYAML's safe loader with other rules for scalars; it rejects all other tags."""
 
     yaml_implicit_resolvers: dict[str, list[tuple[str, re.Pattern[str]]]] = {}  # noqa: RUF012 - the base class's own shape
 
@@ -71,7 +71,7 @@ _Loader.add_constructor("tag:yaml.org,2002:bool", lambda loader, node: node.valu
 _Loader.add_constructor("tag:yaml.org,2002:int", _integer)
 _Loader.add_constructor("tag:yaml.org,2002:float", _float)
 _Loader.add_constructor("tag:yaml.org,2002:merge", lambda loader, node: node.value)  # `<<` that is no key
-# JSON has no dates, sets and pairs: their tags say nothing.
+# JSON has no dates, sets and pairs: their tags are ignored.
 for _tag, _as in {"timestamp": "str", "set": "map", "omap": "seq", "pairs": "seq"}.items():
     _Loader.add_constructor(f"tag:yaml.org,2002:{_tag}", _Base.yaml_constructors[f"tag:yaml.org,2002:{_as}"])
 _Loader.add_constructor(

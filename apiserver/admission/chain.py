@@ -53,7 +53,7 @@ class Plugin:
     and its `subresources` ("" is the main resource). So a request pays only for relevant plugins, and `request.new` is
     always set in plugins that do not handle DELETE.
 
-    `told_by` is the resource that configures the plugin. While no such object exists, the chain skips the plugin,
+    `configured_by` is the plugin's config resource. While no such object exists, the chain skips the plugin,
     unless it is configured from files.
     """
 
@@ -62,9 +62,9 @@ class Plugin:
     operations: ClassVar[frozenset[Operation]] = frozenset({Operation.CREATE, Operation.UPDATE})
     subresources: ClassVar[frozenset[str] | None] = frozenset({""})
     told_by: ClassVar[tuple[str, str] | None] = None
-    #: Whether it is on without a flag.
+    #: Whether the plugin is enabled by default.
     is_default: ClassVar[bool] = True
-    #: Whether it cannot work without its part of the file of `--admission-control-config-file`.
+    #: True until the plugin has received its required section of `--admission-control-config-file`.
     lacks_configuration = False
     #: Event handlers for objects loaded from static manifests, keyed by resource plural.
     listeners: Mapping[str, Callable[[Obj | None, Obj | None], None]] = {}
@@ -125,8 +125,9 @@ class Chain(Admission):
         self._selected.clear()
 
     def follow(self, objects: Objects, awake: Collection[str] = ()) -> None:
-        """Watches the resources that configure plugins, to skip plugins that have none, except those named
-        in `awake`.
+        """Watches the resources that configure plugins, so that unconfigured plugins are skipped.
+
+        Plugins named in `always_active` are never skipped.
         """
         for plugin in self.plugins:
             if plugin.told_by is not None and plugin.name not in awake:
@@ -201,9 +202,7 @@ def _phase(step: str, operation: Operation, plugins: Iterable[tuple[Step, str]])
 
 
 def admission_denied(request: AdmissionRequest, why: object) -> StatusError:
-    """Returns a 403 error naming the request's object, as upstream does. If `why` is already a 403,
-    returns it as is.
-    """
+    """Returns a 403 error naming the request's object. A `reason` that is already a 403 is returned as is."""
     if isinstance(why, StatusError):
         if why.code == 403:
             return why
@@ -224,7 +223,7 @@ class AdmissionLatency(Struct, frozen=True):
     refused: Distribution
 
 
-#: By the plugin's name (empty for all together), the step and the operation.
+#: Keyed by (plugin name, phase, operation). An empty name stands for the whole phase.
 _timings: dict[tuple[str, str, str], AdmissionLatency] = {}
 
 
@@ -234,8 +233,8 @@ def timing(name: str, step: str, operation: str) -> AdmissionLatency:
 
 @publish
 def families() -> Iterator[Family]:
-    steps = Family("apiserver_admission_step_admission_duration_seconds", "histogram", "All plugins of one half")
-    plugins = Family("apiserver_admission_controller_admission_duration_seconds", "histogram", "One plugin")
+    steps = Family("apiserver_admission_step_admission_duration_seconds", "histogram", "Admission phase latency")
+    plugins = Family("apiserver_admission_controller_admission_duration_seconds", "histogram", "Plugin latency")
     for (name, *about), one in list(_timings.items()):
         for rejected, distribution in (("false", one.passed), ("true", one.refused)):
             if not any(distribution.counts):

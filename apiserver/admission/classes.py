@@ -24,7 +24,7 @@ STORAGE_CLASSES = require("storage.k8s.io/v1", "storageclasses")
 
 
 class _DefaultClass(Plugin):
-    """Sets `field` to the newest class annotated with one of `marks`, unless it or the legacy `annotation` is set."""
+    """Sets `field` to the newest default class, unless the field or the legacy `annotation` is set."""
 
     operations = CREATE_ONLY
     field: ClassVar[str]

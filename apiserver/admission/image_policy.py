@@ -77,7 +77,7 @@ class ImagePolicyWebhook(Plugin):
             try:
                 status = await self._client.ask(review, ImageReviewStatus)
             except WebhookError as error:
-                log.warning("the image policy webhook does not answer: %s", error)
+                log.warning("image policy webhook request failed: %s", error)
                 if not self._is_open:
                     raise admission_denied(request, error) from None
                 request.annotations[f"imagepolicywebhook{DOMAIN}failed-open"] = "true"

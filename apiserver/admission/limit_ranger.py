@@ -88,7 +88,7 @@ def pvc_violations(claim: Obj, limit_range: list[Obj]) -> Iterator[str]:
 
 
 def _violations(limit: Obj, requests: ResourceList, limits: ResourceList | None) -> Iterator[str]:
-    """`limits` is None for claims, of which only the requests count."""
+    """Yields the violations of one LimitRange item. `limits` is None for PVCs, which have only requests."""
     for field in ("min", "max"):
         for name, bound in _bounds(limit, field):
             known = [("request", requests.get(name)), *([] if limits is None else [("limit", limits.get(name))])]
@@ -105,14 +105,16 @@ def _bounds(limit: Obj, key: str) -> Iterable[tuple[str, Quantity]]:
 def _bound_violations(
     field: str, kind: str, name: str, bound: Quantity, known: Sequence[tuple[str, Quantity | None]]
 ) -> Iterator[str]:
-    """Reports the first of the `known` amounts that is out of bounds. The first amount is required."""
-    text = f"{field}imum {name} usage per {kind} is {bound}"
+    """Reports the first quantity that is out of bounds. The first of `quantities` must be set."""
+    bound_name = "minimum" if field == "min" else "maximum"
+    text = f"{bound_name} {name} usage per {kind} is {bound}"
     if known[0][1] is None:
         yield f"{text}.  No {known[0][0]} is specified"
         return
-    wrong = (one for one in known if one[1] is not None and (one[1] < bound if field == "min" else one[1] > bound))
-    for word, amount in islice(wrong, 1):
-        yield f"{text}, but {word} is {amount}"
+    for word, amount in known:
+        if amount is not None and (amount < bound if field == "min" else amount > bound):
+            yield f"{text}, but {word} is {amount}"
+            return
 
 
 def _out_of_ratio(kind: str, name: str, bound: Quantity, requests: ResourceList, limits: ResourceList) -> Iterator[str]:

@@ -66,7 +66,7 @@ class ManifestConfiguration(config_file.StrictConfig, frozen=True):
     def __post_init__(self) -> None:
         directory = self.staticManifestsDir
         if directory and not (Path(directory).is_absolute() and Path(directory).is_dir()):
-            raise ValueError(f"staticManifestsDir must be the absolute path of a folder, and {directory!r} is none")
+            raise ValueError(f"staticManifestsDir must be an absolute path to a directory, got {directory!r}")
 
 
 def configure(plugins: Iterable[Plugin], file: str, clock: Clock) -> dict[str, str]:
@@ -80,11 +80,11 @@ def configure(plugins: Iterable[Plugin], file: str, clock: Clock) -> dict[str, s
             data = orjson.dumps(part.configuration)
             if part.configuration is None and part.path:
                 data = (Path(file).parent / part.path).read_bytes()
-            plugin = named.pop(part.name, None)  # the first part with a name counts
+            plugin = named.pop(part.name, None)  # the first section for a plugin wins
             if data == b"null":
                 continue
             if plugin is None or (plugin.name not in KINDS and type(plugin).configure is Plugin.configure):
-                log.warning("--%s: what it says of %s has no effect", FLAG, part.name)
+                log.warning("--%s: ignoring the configuration of plugin %s", FLAG, part.name)
             elif plugin.name not in KINDS:
                 plugin.configure(data)
             else:
@@ -140,7 +140,7 @@ def read(files: Mapping[str, str], plurals: Iterable[str]) -> dict[tuple[str, st
                 value, repeated = yaml_body.parse(document.encode())
                 for one in _items(value):
                     if one["apiVersion"] != API_VERSION or one["kind"] not in kinds:
-                        raise ValueError(f"{one['kind']} is none of {', '.join(kinds)} in {API_VERSION}")
+                        raise ValueError(f"{one['kind']} is not one of {', '.join(kinds)} in {API_VERSION}")
                     info = kinds[one["kind"]]
                     obj = _checked(info, decode_value(info, one, repeated))
                     key = info.plural, obj["metadata"]["name"]
@@ -152,7 +152,7 @@ def read(files: Mapping[str, str], plurals: Iterable[str]) -> dict[tuple[str, st
     names = {name for plural, name in found if not plural.endswith("bindings")}
     for key, obj in found.items():
         if (policy := (obj.get("spec") or {}).get("policyName", "")) and policy not in names:
-            raise ValueError(f"{places[key]}: {quote(key[1])} binds {quote(policy)}, which no file of the folder has")
+            raise ValueError(f"{places[key]}: {quote(key[1])} binds {quote(policy)}, which no manifest defines")
     return found
 
 
@@ -183,5 +183,5 @@ def _checked(info: ResourceInfo, decoded: Decoded) -> Obj:
     needs = [f"spec.{field}" for field in ("paramKind", "paramRef") if field in spec]
     needs += ["clientConfig.service" for hook in obj.get("webhooks") or () if "service" in hook["clientConfig"]]
     if needs:
-        raise ValueError(f"{quote(name)} has {needs[0]}, which only objects of the API can have")
+        raise ValueError(f"{quote(name)} has {needs[0]}, which is not supported in static manifests")
     return {**obj, "metadata": {"name": name}}

@@ -62,7 +62,7 @@ class NamespaceLifecycle(Plugin):
         self._objects.on_change(NAMESPACES, self._changed)
 
     def _changed(self, old: Obj | None, new: Obj | None) -> None:
-        """Remembers the active namespaces, which almost every request is about."""
+        """Tracks the active namespaces, as a fast path for most requests."""
         if new is not None and phase(new) == "Active":
             self._active.add(new["metadata"]["name"])
         elif (gone := new or old) is not None:
@@ -79,7 +79,7 @@ class NamespaceLifecycle(Plugin):
                     self._deleted.popitem(last=False)
             return
         if not request.namespace or request.operation in {Operation.DELETE, Operation.UPDATE}:
-            return  # what has outlived its namespace can still be changed, for example to remove a finalizer
+            return  # objects that outlived their namespace stay writable, for example to remove a finalizer
         if request.info.plural == "localsubjectaccessreviews":
             return  # a response about the namespace would tell this user whether it exists
         if request.namespace in self._active and request.namespace not in self._deleted:

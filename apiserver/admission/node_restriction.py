@@ -90,7 +90,7 @@ class NodeRestriction(Plugin):
     async def _existing(self, plural: str, namespace: str, name: str) -> Obj:
         return await self._objects.needed(require("v1", plural), namespace, name)
 
-    # -- Its own node
+    # -- The kubelet's own node
 
     async def _node(self, node: str, request: AdmissionRequest) -> None:
         if (name := _written_name(request)) != node:
@@ -125,7 +125,7 @@ class NodeRestriction(Plugin):
         if common_name(csr_subject(request)) != NODE_PREFIX + node:
             raise admission_denied(request, f"can only create a node CSR with CN=system:node:{node}")
 
-    # -- What its pods use
+    # -- Objects used by the node's pods
 
     async def _claim(self, node: str, request: AdmissionRequest) -> None:
         if request.subresource != "status":
@@ -257,7 +257,7 @@ def check_node(node: str, request: AdmissionRequest) -> None:
     """
     new, old, me = request.new, request.old or {"metadata": {}}, f"node {quote(node)}"
     after, before = (one.get("spec") or {} for one in (new, old))
-    # Upstream lets nodes set their ranges, though none of its kubelets does.
+    # Upstream lets nodes set their pod CIDRs, although its kubelet never does.
     if any((after.get(field) or None) != (before.get(field) or None) for field in ("podCIDR", "podCIDRs")):
         raise admission_denied(request, f"{me} is not allowed to set podCIDR, which the controller manager assigns")
     if request.old is not None:

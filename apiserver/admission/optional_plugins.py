@@ -35,7 +35,7 @@ class AlwaysAdmit(Plugin):
 
     def __init__(self, parts: PluginDependencies) -> None:
         super().__init__(parts)
-        log.warning("the admission plugin %s is deprecated: take it out of --enable-admission-plugins", self.name)
+        log.warning("the admission plugin %s is deprecated: remove it from --enable-admission-plugins", self.name)
 
 
 class AlwaysDeny(AlwaysAdmit):

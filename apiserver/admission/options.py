@@ -27,7 +27,7 @@ from component_base.flags import FlagSet
 
 log = logging.getLogger(__name__)
 
-#: Upstream's plugins but EventRateLimit, in its order. Flags accept those that are only named, which do nothing.
+#: Upstream's plugins except EventRateLimit, in upstream's order. Plain names are accepted by the flags but do nothing.
 ORDER: tuple[type[Plugin] | str, ...] = (
     optional_plugins.AlwaysAdmit,
     namespaces.NamespaceAutoProvision,
@@ -73,9 +73,9 @@ ORDER: tuple[type[Plugin] | str, ...] = (
 
 
 def declare(flags: FlagSet) -> None:
-    flags.strings("enable-admission-plugins", (), "plugins to turn on beside the default ones")
-    flags.strings("disable-admission-plugins", (), "plugins to turn off, default ones included")
-    flags.string("admission-control-config-file", "", "AdmissionConfiguration: names folders of webhooks and policies")
+    flags.strings("enable-admission-plugins", (), "admission plugins to enable in addition to the defaults")
+    flags.strings("disable-admission-plugins", (), "admission plugins to disable, even if enabled by default")
+    flags.string("admission-control-config-file", "", "path to an AdmissionConfiguration file")
     flags.integer("default-not-ready-toleration-seconds", 300, "how long pods stay on a node that is not ready")
     flags.integer("default-unreachable-toleration-seconds", 300, "how long pods stay on a node that is unreachable")
 
@@ -90,10 +90,10 @@ def build(parts: PluginDependencies, rbac: RbacIndex | None) -> Chain:
     enabled = {*values["enable-admission-plugins"], *(name for name, one in makers.items() if one and one.is_default)}
     for flag in ("enable-admission-plugins", "disable-admission-plugins"):
         if unknown := [name for name in values[flag] if name not in makers]:
-            raise ValueError(f"--{flag}: there is no plugin {unknown[0]!r}; known are {', '.join(makers)}")
+            raise ValueError(f"--{flag}: unknown plugin {unknown[0]!r}; valid plugins: {', '.join(makers)}")
     for name in values["enable-admission-plugins"]:
         if makers[name] is None:
-            log.warning("the admission plugin %s is known but not there yet: it does nothing", name)
+            log.warning("the admission plugin %s is not implemented and has no effect", name)
     enabled -= set(values["disable-admission-plugins"])
     plugins = [make(parts) for name, make in makers.items() if make is not None and name in enabled]
     always: list[Plugin] = [ClaimStatusRights(parts), certificates.PodCertificateSigning(parts), AuthorRights(parts)]
@@ -101,14 +101,14 @@ def build(parts: PluginDependencies, rbac: RbacIndex | None) -> Chain:
         always.append(EscalationCheck(parts.authorizer, rbac))
     chain, awake = Chain(plugins, clock, always), set[str]()
     if file := values["admission-control-config-file"]:
-        from apiserver.admission import manifests  # few have such files
+        from apiserver.admission import manifests  # lazy import: rarely needed
 
         directories = manifests.configure(plugins, file, clock)
         chain.background = [
             manifests.follow(one, directories[one.name], clock) for one in plugins if one.name in directories
         ]
-        awake = {*directories, ResourceQuota.name}  # it may reject what has no quota
+        awake = {*directories, ResourceQuota.name}  # it can deny requests even if no quota exists
     if lacking := [one.name for one in plugins if one.lacks_configuration]:
-        raise ValueError(f"--enable-admission-plugins: {lacking[0]} needs a file of --admission-control-config-file")
+        raise ValueError(f"--enable-admission-plugins: {lacking[0]} requires --admission-control-config-file")
     chain.follow(parts.objects, awake)
     return chain

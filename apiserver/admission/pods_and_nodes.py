@@ -160,7 +160,7 @@ class PodNodeSelector(Plugin):
             raise admission_denied(request, "pod node label selector labels conflict with its namespace whitelist")
 
     async def _merged(self, request: AdmissionRequest) -> dict[str, str]:
-        """The labels that the namespace and the pod ask for. Raises StatusError where they contradict each other."""
+        """Merges the namespace's and the pod's node selectors. Raises StatusError if they conflict."""
         namespace = await find_namespace(self._objects, request.namespace)
         annotation = (namespace["metadata"].get("annotations") or {}).get(NODE_SELECTOR)
         wanted = self._default if annotation is None else _labels(annotation)

@@ -57,7 +57,7 @@ class ResourceQuota(Plugin):
         super().__init__(parts)
         self._limited: Counter[str] = Counter()
         self._demands: Sequence[LimitedResource] = ()
-        #: By namespace and name of a quota that is being written: the changes for its next write, and who awaits them.
+        #: Keyed by (namespace, name) of a quota being written: the changes for its next write, with their futures.
         self._waiting: dict[tuple[str, str], dict[Change, asyncio.Future[None]]] = {}
         self._objects.on_change(QUOTAS, self._count)
 
@@ -66,7 +66,7 @@ class ResourceQuota(Plugin):
         self._demands = decode(data, "ResourceQuotaConfiguration", ("v1",), ResourceQuotaConfiguration).limitedResources
 
     def _count(self, old: Obj | None, new: Obj | None) -> None:
-        """Remembers which namespaces have quotas, so that requests in all others cost nothing."""
+        """Tracks which namespaces have quotas, so that requests in other namespaces skip the check."""
         for obj, step in ((old, -1), (new, 1)):
             if obj is not None:
                 namespace = obj["metadata"]["namespace"]
@@ -108,7 +108,7 @@ class ResourceQuota(Plugin):
             return {**current, "status": {**status, "used": used}}
 
         key = stored["metadata"]["namespace"], stored["metadata"]["name"]
-        if key not in self._waiting:  # in a task of its own, so that no request's time-out ends it for the others
+        if key not in self._waiting:  # a separate task, so that one request's timeout does not cancel the batch
             spawn(self._write_waiting(key), "charge a quota")
         await self._waiting.setdefault(key, {}).setdefault(change, asyncio.get_running_loop().create_future())
 
@@ -119,7 +119,7 @@ class ResourceQuota(Plugin):
         failures: dict[Change, Exception] = {}
 
         def change_all(current: Obj) -> Obj:
-            failures.clear()  # they were about an older state
+            failures.clear()  # from an attempt on an older version
             for change, future in batch.items():
                 try:
                     current = current if future.cancelled() else change(current)
@@ -131,7 +131,7 @@ class ResourceQuota(Plugin):
             self._waiting[key] = {}
             try:
                 await self._objects.update_raw(QUOTAS, *key, change_all)
-            except Exception as error:  # noqa: BLE001 - all fail: if it was stored, a second try would charge them twice
+            except Exception as error:  # noqa: BLE001 - fail the whole batch: a retry could charge twice
                 is_deleted = isinstance(error, StatusError) and error.code == 404  # so it limits nothing
                 failures = {} if is_deleted else dict.fromkeys(batch, error)
             for change, future in batch.items():
@@ -140,7 +140,7 @@ class ResourceQuota(Plugin):
 
 
 class QuotaCharge:
-    """What one request adds to the usage, and whether a quota has room for it."""
+    """The quota usage that one request adds, and the checks of it against a quota."""
 
     def __init__(self, request: AdmissionRequest, now: float, around: quota.ResourceClaimContext) -> None:
         self._request = request

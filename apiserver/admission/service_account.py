@@ -39,7 +39,7 @@ class ServiceAccount(Plugin):
         name = spec.get("serviceAccountName") or DEFAULT_ACCOUNT
         spec["serviceAccountName"] = spec["serviceAccount"] = name
         account = await self._account(request, name)
-        chosen = (one.get("automountServiceAccountToken") for one in (spec, account))  # the pod's word comes first
+        chosen = (one.get("automountServiceAccountToken") for one in (spec, account))  # the pod overrides
         if next((one for one in chosen if one is not None), True):
             self._mount_token(spec)
         if not spec.get("imagePullSecrets") and account.get("imagePullSecrets"):

@@ -114,7 +114,10 @@ def _seconds(one: Toleration) -> float:
 
 
 def _wider(one: Toleration) -> Iterator[_Place]:
-    """No key stands for all keys, no effect for all effects, and no operator for `Equal`."""
+    """Yields the index keys that may cover a toleration.
+
+    An empty key or effect matches all, and an empty operator means `Equal`.
+    """
     for effect in (one.effect, ""):
         yield one.key, effect, "Exists", ""
         yield "", effect, "Exists", ""

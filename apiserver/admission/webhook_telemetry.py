@@ -14,17 +14,17 @@ from component_base.metric_types import Counter, DurationHistogram
 _PREFIX, _LABELS = "apiserver_admission_webhook_", ("name", "type", "operation")
 _seconds = DurationHistogram(
     f"{_PREFIX}admission_duration_seconds",
-    "From the question to the verdict",
+    "Admission webhook latency in seconds",
     (*_LABELS, "rejected"),
     (0.005, 0.025, 0.1, 0.5, 1.0, 2.5, 10.0, 25.0),
 )
 _requests = Counter(f"{_PREFIX}request_total", "Calls of webhooks", (*_LABELS, "code", "rejected"))
 _rejections = Counter(
     f"{_PREFIX}rejection_count",
-    "Requests that webhooks, or their absence, ended",
+    "Requests rejected by a webhook or because a webhook call failed",
     (*_LABELS, "error_type", "rejection_code"),
 )
-failed_open = Counter(f"{_PREFIX}fail_open_count", "Requests let pass unasked", ("name", "type"))
+failed_open = Counter(f"{_PREFIX}fail_open_count", "Webhook calls that failed open", ("name", "type"))
 
 
 def observe(name: str, kind: str, operation: str, seconds: float, code: int, error_type: str) -> None:

@@ -72,14 +72,17 @@ class Webhooks(Plugin):
             lambda: conditions.evaluate(known, fail=not hook.ignore_failures), answers
         )
         if found.error:
-            log.warning("match conditions of webhook %s failed, the request is refused: %s", hook.name, found.error)
+            log.warning("match conditions of webhook %s failed, rejecting the request: %s", hook.name, found.error)
             raise admission_denied(request, found.error)
         return found.matches
 
     async def _call(
         self, invocation: Invocation, request: AdmissionRequest, mutating: bool
     ) -> review.AdmissionResponse:
-        """The verdict. Raises WebhookCallError, or StatusError for a dry run if the webhook has side effects."""
+        """Calls the webhook and returns its response.
+
+        Raises WebhookCallError, or StatusError for a dry run if the webhook has side effects.
+        """
         hook = invocation.hook
         if request.dry_run and hook.side_effects not in ("None", "NoneOnDryRun"):
             raise errors.bad_request(f'admission webhook "{hook.name}" does not support dry run')
@@ -111,7 +114,7 @@ class Webhooks(Plugin):
         index: int,
         then: Callable[[review.AdmissionResponse], Awaitable[None]] | None = None,
     ) -> None:
-        """Calls the webhook at `index`; `then` gets a response that allows the request. Raises StatusError."""
+        """Calls the webhook at `index`; `on_allowed` gets an allowing response. Raises StatusError."""
         hook = invocation.hook
         started = self._clock.monotonic()
         code, error_type = 200, ""
@@ -125,11 +128,11 @@ class Webhooks(Plugin):
         except WebhookCallError as error:
             code = 500
             if hook.ignore_failures:
-                log.warning("%s; its failure policy lets the request pass", error)
+                log.warning("%s; failing open (failurePolicy: Ignore)", error)
                 webhook_telemetry.failed_open.add(hook.name, self.kind)
                 webhook_telemetry.note_failure(request, self.noted_as, index, hook)
                 return
-            log.warning("%s; the request is refused", error)
+            log.warning("%s; failing closed", error)
             error_type = "calling_webhook_error"
             raise errors.internal(error) from None
         except StatusError as error:
@@ -196,7 +199,7 @@ class ValidatingWebhooks(Webhooks):
             return
         started = self._clock.monotonic()
         found = await asyncio.gather(*(self._ask(one, request, at) for one, at in concerned), return_exceptions=True)
-        waited(self._clock.monotonic() - started)  # the tasks count in contexts of their own
+        waited(self._clock.monotonic() - started)  # the tasks record latency in their own contexts
         for one in found:
             if isinstance(one, BaseException):
                 raise one

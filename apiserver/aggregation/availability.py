@@ -85,7 +85,7 @@ class AvailabilityController:
         self._checking: set[str] = set()
         metric = "aggregator_unavailable_apiservice"
         self._unavailable = Gauge(metric, "Whether the server of an APIService is unavailable", ("name",))
-        self._turns = Counter(f"{metric}_total", "How often it became so, and why", ("name", "reason"))
+        self._turns = Counter(f"{metric}_total", "Transitions to unavailable, by reason", ("name", "reason"))
 
     async def run(self) -> None:
         """Checks servers for ever; run it as a background task."""
@@ -174,4 +174,4 @@ class AvailabilityController:
             )
         except StatusError as error:
             if error.code != 404:
-                log.warning("the availability of the APIService %s cannot be written: %s", name, error)
+                log.warning("failed to update the status of APIService %s: %s", name, error)

@@ -62,9 +62,9 @@ class APIServiceIndex:
     def __init__(self, objects: Objects) -> None:
         self._objects = objects
         self._delegated: dict[tuple[str, str], AggregatedServer] = {}
-        #: Set when an APIService changes. Each has one reader; `touched` also tells of their Services and endpoints.
+        #: Set when an APIService changes; `backend_changed` also for its Service and endpoints. Each has one reader.
         self.changed, self.touched = asyncio.Event(), asyncio.Event()
-        #: Grows with all of these changes, so that derived documents know when they are outdated.
+        #: Incremented on each of these changes, to invalidate derived documents.
         self.generation = 0
         objects.on_change(APISERVICES, self._changed)
         objects.on_change(SERVICES, self._place_changed)
@@ -119,7 +119,7 @@ class APIServiceIndex:
         return sorted(versions.items(), key=lambda one: -rank.get(one[0], 0))
 
     def _place_changed(self, old: Obj | None, new: Obj | None) -> None:
-        """Hears of Services and EndpointSlices. New pods of a server may have new schemas."""
+        """Handles a Service or EndpointSlice change. New pods of a backend may serve new schemas."""
         metadata = (new or old or {})["metadata"]
         names = metadata["name"], (metadata.get("labels") or {}).get(SERVICE_LABEL)
         if any(one.namespace == metadata.get("namespace") and one.service in names for one in self._delegated.values()):
@@ -232,7 +232,7 @@ class AutoRegisterController:
                 await self._sync(starting=not self.complete.is_set())
                 self.complete.set()
             except StatusError as error:
-                log.warning("keeping the APIServices of this server: %s; trying again", error)
+                log.warning("failed to sync local APIServices: %s; retrying", error)
                 await self._clock.sleep(RETRY_SECONDS)
                 continue
             await self._changed.wait()

@@ -25,7 +25,7 @@ from component_base.clock import Clock
 log = logging.getLogger(__name__)
 
 DISCOVERY_TIMEOUT_SECONDS = 5.0
-#: After a failure, the pause begins with the first and doubles up to the second.
+#: Initial backoff after a failure; it doubles up to the refresh interval.
 RETRY_SECONDS, REFRESH_SECONDS = 0.5, 60.0
 CURRENT, STALE = "Current", "Stale"
 _NO_KIND = {"group": "", "version": "", "kind": ""}
@@ -85,7 +85,7 @@ class RemoteDiscovery:
             except (BackendUnreachableError, StatusError, ValueError) as error:
                 log.info("discovery of the APIService %s: %s", backend.name, error)
             except (KeyError, TypeError, AttributeError) as error:
-                log.warning("discovery of the APIService %s is no discovery document: %r", backend.name, error)
+                log.warning("APIService %s returned an invalid discovery document: %r", backend.name, error)
         if found != before:
             self._documents[key] = found
             self._fetched += 1
@@ -106,14 +106,14 @@ class RemoteDiscovery:
                             return {**one, "freshness": CURRENT}
         response = await self._transport.get(backend, backend.path, AGGREGATOR, DISCOVERY_TIMEOUT_SECONDS)
         if response.status_code != 200:
-            raise ValueError(f"{backend.path} answers with {response.status_code}")
+            raise ValueError(f"{backend.path} returned HTTP {response.status_code}")
         return from_legacy(backend.group, backend.version, _object(response.content))
 
 
 def _object(data: bytes) -> Obj:
     found = orjson.loads(data)
     if not isinstance(found, dict):
-        raise ValueError("the document is no JSON object")
+        raise ValueError("the document is not a JSON object")
     return found
 
 
@@ -176,7 +176,7 @@ class RemoteOpenApi:
             accept = {"accept": "application/json"}
             response = await self._transport.get(backend, path, AGGREGATOR, OPENAPI_SECONDS, accept)
             if response.status_code != 200:
-                raise ValueError(f"{path} is no document ({response.status_code})")
+                raise ValueError(f"{path} returned HTTP {response.status_code}")
             _object(response.content)
         except (BackendUnreachableError, StatusError, ValueError) as error:
             log.info("OpenAPI of the APIService %s: %s", backend.name, error)

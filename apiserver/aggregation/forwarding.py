@@ -30,7 +30,7 @@ class AggregatorProxy:
     def __init__(
         self, transport: BackendTransport, believed: RequestHeaderConfig, reject_redirects: bool = True
     ) -> None:
-        """`believed` names the front-proxy identity headers; they are stripped from the client's request."""
+        """`header_config` names the front-proxy identity headers; they are stripped from the client's request."""
         self._transport = transport
         self._reject_redirects = reject_redirects
         self._names = frozenset(name.encode() for name in (*believed.username, *believed.uid, *believed.group))

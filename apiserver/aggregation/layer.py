@@ -44,8 +44,8 @@ class Aggregation:
         """Starts the background tasks. Only the first worker process runs the APIService controllers."""
         running = [spawn(self.discovery.run(), "read the discovery of APIServices")]
         if is_first:
-            running.append(spawn(self._registration.run(), "keep our own APIServices"))
-            running.append(spawn(self._availability.run(), "watch over APIServices"))
+            running.append(spawn(self._registration.run(), "register local APIServices"))
+            running.append(spawn(self._availability.run(), "check APIService availability"))
         return running
 
     async def close(self) -> None:

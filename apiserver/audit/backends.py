@@ -24,10 +24,9 @@ from component_base.token_buckets import TokenBuckets
 
 log = logging.getLogger(__name__)
 
-#: For a webhook: how long a response may take, how often a batch is sent, and the factor by which the pause between
-#: tries grows.
+#: Webhook request timeout, attempts per batch, and backoff multiplier.
 TIMEOUT_SECONDS, TRIES, BACKOFF_FACTOR = 30.0, 5, 1.5
-#: How many batches may be under way: a server that is slow or away for a minute must not cost Events.
+#: High enough that a slow webhook, or a one-minute outage, loses no events.
 MAX_BATCHES_IN_FLIGHT = 100
 #: When the apiserver stops, waiting Events have this long to be written.
 FLUSH_TIMEOUT_SECONDS = 5.0
@@ -74,7 +73,7 @@ class LogBackend:
             self._file.write(b"".join(event + b"\n" for event in events))
         except OSError as error:
             ERRORS.add(self.name)
-            log.error("audit log: an event is lost: %s", error)
+            log.error("audit log: failed to write event: %s", error)
             return False
         if self._file.full is not before and (self._tidying is None or self._tidying.done()):
             self._tidying = spawn(asyncio.to_thread(self._file.tidy), "tidy the audit log")
@@ -101,7 +100,7 @@ class BatchOptions(Struct, frozen=True):
 
 @dataclass(eq=False)
 class BufferedBackend:
-    """Keeps Events until a batch is full or has waited long enough; drops them when too many wait."""
+    """Buffers events until a batch is full or times out. Drops events when the buffer is full."""
 
     name: str
     send: Callable[[Sequence[bytes]], Coroutine[None, None, None]]
@@ -124,7 +123,7 @@ class BufferedBackend:
             return True
         if len(self._waiting) >= self.options.buffer:
             ERRORS.add(self.name)
-            log.error("audit %s: an event is dropped, %d are waiting", self.name, len(self._waiting))
+            log.error("audit %s: dropping event, buffer is full (%d events)", self.name, len(self._waiting))
             return True
         self._waiting.append(data)
         self._news.set()
@@ -175,7 +174,7 @@ class BufferedBackend:
         for one in late:
             one.cancel()
         if late:
-            log.error("audit %s: %d batches of events are lost at the end", self.name, len(late))
+            log.error("audit %s: %d batches of events were lost at shutdown", self.name, len(late))
         await self.end()
 
 
@@ -201,7 +200,7 @@ class WebhookBackend:
                 response = await self._server.post(body)
                 if response.is_success:
                     return
-                problem = f"{response.url} answers with {response.status_code}"
+                problem = f"{response.url} returned HTTP {response.status_code}"
             except WebhookError as error:
                 problem = str(error)
             if attempt + 1 < TRIES:
@@ -223,7 +222,7 @@ def encoded(event: Obj, truncation: Truncation | None, plugin: str) -> bytes | N
     return data
 
 
-EVENTS = Counter("apiserver_audit_event_total", "Events made and given to the backends")
+EVENTS = Counter("apiserver_audit_event_total", "Audit events generated and sent to the backends")
 LEVELS = Counter("apiserver_audit_level_total", "Requests by the level that the policy chose for them", ("level",))
-ERRORS = Counter("apiserver_audit_error_total", "Events that a backend could not keep", ("plugin",))
-REJECTED = Counter("apiserver_audit_requests_rejected_total", "Requests refused because they could not be audited")
+ERRORS = Counter("apiserver_audit_error_total", "Audit events that a backend failed to store", ("plugin",))
+REJECTED = Counter("apiserver_audit_requests_rejected_total", "Requests rejected because of an audit backend error")

@@ -48,7 +48,7 @@ class RotatedFile:
         self._keeping = keeping
         self._clock = clock
         self._fd, self._inode = self._open()
-        #: A file that was just rotated, for `tidy` to compress.
+        #: A file that was just rotated, for `clean_up_backups` to compress.
         self.full: Path | None = None
 
     def _open(self) -> tuple[int, int]:

@@ -128,7 +128,7 @@ def load(text: str) -> AuditPolicy:
     except (yaml.YAMLError, msgspec.ValidationError) as error:
         raise ValueError(f"failed decoding: {error}") from None
     for place, part, shape in [("the file", given, _File), *(("a rule", rule, AuditRule) for rule in given["rules"])]:
-        if unknown := part.keys() - set(shape.__struct_fields__):  # only told, as in upstream
+        if unknown := part.keys() - set(shape.__struct_fields__):  # only a warning, as in upstream
             log.warning("audit policy: unknown fields in %s are ignored: %s", place, ", ".join(map(str, unknown)))
     everywhere, omits = found.omitStages or frozenset(), bool(found.omitManagedFields)
     rules = []

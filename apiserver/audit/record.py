@@ -26,7 +26,7 @@ EventSink = Callable[[Obj], bool]
 
 @dataclass(eq=False)
 class AuditRecord:
-    """The audit data of one request. `user` is None if authentication failed; `known` are the fields of `head_of`."""
+    """The audit data of one request. `user` is None if authentication failed."""
 
     decision: AuditDecision
     user: User | None

@@ -74,10 +74,9 @@ class CachingAuthenticator:
 
 BUCKETS = tuple(0.001 * 2**power for power in range(15))
 SUCCESS, ERROR = "success", "error"
-#: The user names that have a label value of their own, as in upstream; all others share one, or there could be any
-#: number.
+#: User names with their own label value, as in upstream. All others share one, to limit cardinality.
 _NAMES = frozenset(("admin", "client", "kube_proxy", "kubelet", "system:serviceaccount:kube-system:default"))
-_users = Counter("authenticated_user_requests", "Requests by the users that upstream tells apart", ("username",))
+_users = Counter("authenticated_user_requests", "Authenticated requests by username", ("username",))
 verdicts = Counter("authorization_attempts_total", "Requests by whether they were allowed", ("result",))
 #: Duration of authentications that missed the cache.
 _durations = {result: Distribution(BUCKETS) for result in (SUCCESS, ERROR)}
@@ -90,8 +89,8 @@ def count_authenticated(name: str) -> None:
 
 @publish
 def families() -> Iterator[Family]:
-    attempts = Family("authentication_attempts", "counter", "Requests by whether their credentials were good")
-    durations = Family("authentication_duration_seconds", "histogram", "How long it took to know who asks")
+    attempts = Family("authentication_attempts", "counter", "Authentication attempts by result")
+    durations = Family("authentication_duration_seconds", "histogram", "Authentication latency in seconds")
     for result, found in _durations.items():
         counts = list(found.counts)
         if result == SUCCESS:

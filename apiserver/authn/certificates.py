@@ -14,7 +14,7 @@ _HOUR, _DAY = 3600, 86400
 #: The remaining lifetime of client certificates when they are used: alerts warn of those that nobody renews.
 _lifetimes = DurationHistogram(
     "apiserver_client_certificate_expiration_seconds",
-    "What clients' certificates have left to live, noted every few seconds for each that is in use",
+    "Remaining lifetime of client certificates, sampled every few seconds while in use",
     buckets=(0, _HOUR / 2, *(n * _HOUR for n in (1, 2, 6, 12)), *(n * _DAY for n in (1, 2, 4, 7, 30, 90, 180, 360))),
 )
 

@@ -108,9 +108,9 @@ async def impersonate(request: Attributes, headers: Mapping[str, str], authorize
 
 
 async def _allowed(request: Attributes, want: User, mode: str, authorizer: Authorizer) -> None:
-    """Raises StatusError 403."""
+    """Checks all permissions that impersonation in `mode` needs. Raises StatusError 403."""
     requester = request.user
-    if mode == ASSOCIATED:  # the same right covers all pods of an agent, on whichever node
+    if mode == ASSOCIATED:  # one permission covers an agent's pods on all nodes
         requester = replace(requester, extra={NODE_KEYS: tuple(sorted(requester.extra))})
     checks = required_permissions(requester, want, mode)
     if mode:
@@ -126,11 +126,11 @@ async def _allowed(request: Attributes, want: User, mode: str, authorizer: Autho
 def _never(want: User) -> str:
     """Why this user can never be impersonated in a constrained mode, "" if that is possible."""
     if MASTERS in want.groups or "" in want.groups:
-        return f"a right for single verbs does not reach to the group {MASTERS}, nor to one without a name"
+        return f"constrained impersonation does not allow the group {MASTERS} or an empty group name"
     for key, values in want.extra.items():
         domain, _, path = key.partition("/")
         if not path or dns1123_subdomain(domain) or key != key.lower() or not all(values):
-            return f"a right for single verbs does not reach to the extra {quote(key)}: it needs a domain and a value"
+            return f"constrained impersonation does not allow the extra {quote(key)}: it needs a domain and a value"
     return ""
 
 

@@ -42,11 +42,11 @@ class TokenFile:
         if len(fields) < 3 or not fields[1]:
             raise ValueError(f"{where}: a line needs at least the three columns token,user,uid")
         if not fields[0]:
-            log.warning("%s: the token is empty, the line is left out", where)
+            log.warning("%s: skipping line with an empty token", where)
             return
         digest = hashlib.sha256(fields[0].encode()).digest()
         if digest in self._users:
-            log.warning("%s: the token stands in an earlier line too; this one wins", where)
+            log.warning("%s: duplicate token overrides an earlier line", where)
         groups = tuple(group.strip() for group in fields[3].split(",") if group.strip()) if len(fields) > 3 else ()
         self._users[digest] = User(fields[1], groups, fields[2])
 
@@ -103,7 +103,7 @@ class TokenReviewStatus(Struct, frozen=True):
 
 
 class TokenWebhook:
-    """Authenticates tokens by sending a TokenReview to a webhook. Caches results, even rejections, for `seconds`."""
+    """Authenticates tokens by sending a TokenReview to a webhook. Caches results, even rejections, for `ttl`."""
 
     def __init__(
         self, client: ReviewClient, version: str, audiences: Sequence[str], clock: Clock, seconds: float
@@ -128,7 +128,7 @@ class TokenWebhook:
             found = review_result(status, wanted, self._own)
             self._known.put((token, wanted), found, self._seconds)
         if isinstance(found, InvalidTokenError):
-            raise InvalidTokenError(*found.reasons)  # the cached one would gather the frames of every request
+            raise InvalidTokenError(*found.reasons)  # re-raising the cached error would grow its traceback
         return found
 
 

@@ -26,11 +26,11 @@ if TYPE_CHECKING:
 
 
 def declare(flags: FlagSet) -> None:
-    which = "requests without credentials are system:anonymous instead of refused; never in mode AlwaysAllow"
+    which = "treat requests without credentials as system:anonymous; disabled in AlwaysAllow mode"
     flags.boolean("anonymous-auth", True, which)
-    flags.string("client-ca-file", "", "PEM authorities of client certificates; the common name is the user")
-    flags.string("requestheader-client-ca-file", "", "PEM authorities of proxies whose identity headers are believed")
-    flags.strings("requestheader-allowed-names", (), "common names that such a proxy may have; empty: any")
+    flags.string("client-ca-file", "", "CA bundle that verifies client certificates; the common name is the user")
+    flags.string("requestheader-client-ca-file", "", "CA bundle that verifies front-proxy client certificates")
+    flags.strings("requestheader-allowed-names", (), "allowed front-proxy common names; empty allows any")
     flags.strings("requestheader-username-headers", ("X-Remote-User",), "headers that hold the user's name")
     flags.strings("requestheader-uid-headers", (), "headers that hold the user's uid")
     flags.strings("requestheader-group-headers", ("X-Remote-Group",), "headers that hold the user's groups")
@@ -41,20 +41,20 @@ def declare(flags: FlagSet) -> None:
     )
     flags.strings("service-account-issuer", (), "issuer of ServiceAccount tokens; the first signs, all are accepted")
     flags.strings("service-account-key-file", (), "PEM keys that verify ServiceAccount tokens")
-    flags.boolean("service-account-lookup", True, "tokens kept in Secrets end with their Secret")
-    flags.string("authentication-token-webhook-config-file", "", "kubeconfig of the server that knows tokens")
-    flags.string("authentication-token-webhook-version", "v1beta1", "of the TokenReviews sent: v1 or v1beta1")
-    flags.duration("authentication-token-webhook-cache-ttl", 120, "how long that server's answers are remembered")
-    flags.strings("api-audiences", (), "audiences that are this API; the issuer by default")
+    flags.boolean("service-account-lookup", True, "reject legacy tokens whose Secret has been deleted")
+    flags.string("authentication-token-webhook-config-file", "", "kubeconfig of the TokenReview webhook")
+    flags.string("authentication-token-webhook-version", "v1beta1", "TokenReview API version: v1 or v1beta1")
+    flags.duration("authentication-token-webhook-cache-ttl", 120, "how long to cache token webhook responses")
+    flags.strings("api-audiences", (), "accepted token audiences; defaults to the ServiceAccount issuer")
     # The flags for OpenID Connect.
-    flags.string("authentication-config", "", "file with issuers whose tokens are accepted, instead of --oidc-*")
+    flags.string("authentication-config", "", "path to an AuthenticationConfiguration; replaces --oidc-*")
     flags.string("oidc-issuer-url", "", "https URL of an OpenID Connect issuer whose tokens are accepted")
-    flags.string("oidc-client-id", "", "the audience that such a token must have")
-    flags.string("oidc-ca-file", "", "PEM authorities of the issuer's certificate; by default the system's")
-    flags.string("oidc-username-claim", "sub", "the claim that is the user's name")
-    flags.string("oidc-username-prefix", "", "added to names; by default the issuer's URL and #, - for none")
-    flags.string("oidc-groups-claim", "", "the claim that has the user's groups")
-    flags.string("oidc-groups-prefix", "", "added to groups")
+    flags.string("oidc-client-id", "", "OIDC client ID, the required audience of ID tokens")
+    flags.string("oidc-ca-file", "", "CA bundle of the OIDC issuer; defaults to the system trust store")
+    flags.string("oidc-username-claim", "sub", "JWT claim to use as the username")
+    flags.string("oidc-username-prefix", "", "username prefix; defaults to the issuer's URL and #, - for none")
+    flags.string("oidc-groups-claim", "", "JWT claim to use as the user's groups")
+    flags.string("oidc-groups-prefix", "", "prefix added to group names")
     flags.strings("oidc-signing-algs", ("RS256",), "accepted signature algorithms")
     flags.mapping("oidc-required-claim", {}, "claims that a token must have, with their values")
 
@@ -64,7 +64,7 @@ def issuers(values: Values, clock: Clock) -> "OidcAuthenticator | None":
     if not values["authentication-config"] and not any(values.given(name) for name in values if name[:5] == "oidc-"):
         return None
     from apiserver.authn.oidc.options import (
-        OidcAuthenticator,  # brings the expression language, which takes a while to load
+        OidcAuthenticator,  # lazy import: CEL is slow to load
     )
 
     return OidcAuthenticator(values, clock)
@@ -121,8 +121,10 @@ def audiences(values: Values) -> tuple[str, ...]:
 
 
 def header_names(values: Values) -> RequestHeaderConfig:
-    flags = "username-headers", "uid-headers", "group-headers", "extra-headers-prefix"
-    username, uid, group, extra = (tuple(text.lower() for text in values[f"requestheader-{flag}"]) for flag in flags)
+    username = tuple(name.lower() for name in values["requestheader-username-headers"])
+    uid = tuple(name.lower() for name in values["requestheader-uid-headers"])
+    group = tuple(name.lower() for name in values["requestheader-group-headers"])
+    extra = tuple(name.lower() for name in values["requestheader-extra-headers-prefix"])
     return RequestHeaderConfig(username, uid, group, extra, values["requestheader-allowed-names"])
 
 

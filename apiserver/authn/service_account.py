@@ -32,7 +32,7 @@ LEEWAY = 60.0  # seconds by which clocks may differ, as in upstream
 LAST_USED_LABEL = "kubernetes.io/legacy-token-last-used"
 INVALID_SINCE_LABEL = "kubernetes.io/legacy-token-invalid-since"
 _CLAIM = "kubernetes.io/serviceaccount/"
-_stale = Counter("serviceaccount_stale_tokens_total", "Uses of tokens that clients should have read anew")
+_stale = Counter("serviceaccount_stale_tokens_total", "Uses of stale projected ServiceAccount tokens")
 _EXTRA = "authentication.kubernetes.io/"
 
 
@@ -114,7 +114,7 @@ class ServiceAccountTokens:
         if (late := self.clock.now() - (private.get("warnafter") or inf)) > 0:
             _stale.add()
             log.info(
-                "%s/%s uses a token for which its volume has had a newer one for %d s", namespace, account.name, late
+                "%s/%s uses a stale token, past its refresh time by %d s", namespace, account.name, late
             )
         return User(username(namespace, account.name), group_names(namespace), account.uid, extra)
 
@@ -130,7 +130,7 @@ class ServiceAccountTokens:
             or found["metadata"].get("uid") != wanted.uid
             or (deleted is not None and timestamps.parse(deleted) < self.clock.now() - LEEWAY)
         ):
-            raise InvalidTokenError(f"the token has ended with {plural} {wanted.name} ({wanted.uid})")
+            raise InvalidTokenError(f"token invalidated: {plural} {wanted.name} ({wanted.uid}) was deleted")
 
     async def _kept(self, token: str, claims: Mapping[str, Any]) -> User:
         """The user of a token that is kept in a Secret."""
@@ -183,8 +183,8 @@ class ServiceAccountTokens:
 
         try:
             await self.objects.update(require("v1", "secrets"), metadata["namespace"], metadata["name"], change)
-        except Exception:  # noqa: BLE001  a label that could not be written must not refuse a good token
-            log.warning("cannot note the use of the token in secret %s/%s", metadata["namespace"], metadata["name"])
+        except Exception:  # noqa: BLE001  a label that could not be written must not reject a valid token
+            log.warning("failed to set last-used label on secret %s/%s", metadata["namespace"], metadata["name"])
 
 
 class Reference(Struct, frozen=True):
@@ -201,7 +201,7 @@ def _reference(claim: object) -> Reference | None:
 
 
 def check_times(claims: Mapping[str, Any], now: float, after_end: float = LEEWAY) -> None:
-    """Validates a JWT's validity period: raises `InvalidTokenError` before `nbf`, or `after_end` seconds past `exp`."""
+    """Raises `InvalidTokenError` before a JWT's `nbf`, or `expiry_leeway` seconds past its `exp`."""
     begins, ends = claims.get("nbf") or 0, claims.get("exp") or 0
     if not isinstance(begins, int | float) or not isinstance(ends, int | float):
         raise InvalidTokenError("nbf and exp must be numbers")

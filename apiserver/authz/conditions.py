@@ -43,7 +43,7 @@ def _environment() -> Environment:
 
 class Conditions:
     def __init__(self, texts: Sequence[str]) -> None:
-        """Raises ValueError for an expression that is no condition."""
+        """Compiles the expressions. Raises ValueError if one is invalid or not boolean."""
         try:
             self._programs = [_environment().compile(text) for text in texts]
         except CelCompileError as error:

@@ -24,13 +24,13 @@ class ConfiguredAuthorizers:
         self._target = target
         self._built_in = built_in
         self._clock = clock
-        #: Those before the last change of the file. Requests may still use them, so the next change closes them.
+        #: The previous authorizers. In-flight requests may still use them, so they are closed at the next reload.
         self._replaced: Sequence[Authorizer] = ()
         self._file = ReloadableFile(FLAG, path, "authorization", clock)
         target.members = self._file.first(self._made)
 
     def _made(self, content: bytes) -> tuple[Authorizer, ...]:
-        """Raises ValueError."""
+        """Builds the authorizers from the file's content. Raises ValueError."""
         found = configuration.parse(content).authorizers
         return tuple(_webhook(one.webhook, self._clock) if one.webhook else self._built_in[one.type] for one in found)
 

@@ -23,7 +23,7 @@ class WebhookConnection(StrictConfig, frozen=True):
 
     def __post_init__(self) -> None:
         if self.type == "InClusterConfig":
-            raise ValueError("an apiserver cannot ask itself: only type KubeConfigFile is possible")
+            raise ValueError("InClusterConfig is not supported: use type KubeConfigFile")
         file = Path(self.kubeConfigFile)
         if not file.is_absolute() or not file.is_file():
             raise ValueError("kubeConfigFile must be the absolute path of a file")
@@ -80,7 +80,7 @@ class AuthorizationConfiguration(StrictConfig, frozen=True):
     def __post_init__(self) -> None:
         types = [one.type for one in self.authorizers if one.type != "Webhook"]
         if len(set(types)) < len(types) or len({one.name for one in self.authorizers}) < len(self.authorizers):
-            raise ValueError("authorizers: names differ, and only Webhook may be there several times")
+            raise ValueError("authorizers: names must be unique, and only the Webhook type may be repeated")
 
 
 def parse(data: bytes) -> AuthorizationConfiguration:

@@ -25,12 +25,12 @@ VERSIONS = ("v1", "v1beta1")
 
 
 def declare(flags: FlagSet) -> None:
-    flags.strings("authorization-mode", ("Node", "RBAC"), f"who decides, in this order: {', '.join(MODES)}")
-    flags.string("authorization-config", "", "file with the authorizers, instead of the other flags of authorization")
-    flags.string("authorization-webhook-config-file", "", "kubeconfig of the server that decides in the mode Webhook")
-    flags.string("authorization-webhook-version", "v1beta1", "of the SubjectAccessReviews sent: v1 or v1beta1")
-    flags.duration("authorization-webhook-cache-authorized-ttl", 300, "how long that server's yes is remembered")
-    flags.duration("authorization-webhook-cache-unauthorized-ttl", 30, "how long its no is")
+    flags.strings("authorization-mode", ("Node", "RBAC"), f"ordered list of authorizers: {', '.join(MODES)}")
+    flags.string("authorization-config", "", "AuthorizationConfiguration file; replaces other --authorization-* flags")
+    flags.string("authorization-webhook-config-file", "", "kubeconfig of the authorization webhook")
+    flags.string("authorization-webhook-version", "v1beta1", "SubjectAccessReview API version: v1 or v1beta1")
+    flags.duration("authorization-webhook-cache-authorized-ttl", 300, "how long to cache 'authorized' responses")
+    flags.duration("authorization-webhook-cache-unauthorized-ttl", 30, "how long to cache 'unauthorized' responses")
 
 
 class UnionAuthorizer:
@@ -123,7 +123,7 @@ def build(values: Values, objects: Objects, clock: Clock | None = None) -> Union
 
 
 def _configured(values: Values, index: RbacIndex, built_in: Mapping[str, Authorizer], clock: Clock) -> UnionAuthorizer:
-    from apiserver.authz.config_reloader import FLAG, ConfiguredAuthorizers  # brings the expression language
+    from apiserver.authz.config_reloader import FLAG, ConfiguredAuthorizers  # lazy import: loads CEL
 
     if any(name.startswith("authorization-") and name != FLAG and values.given(name) for name in values):
         both = "--authorization-mode or --authorization-webhook-* flags are defined"

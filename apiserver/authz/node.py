@@ -87,7 +87,7 @@ class NodeAuthorizer:
 
 
 def _writes_one(verb: str, is_own: bool) -> bool:
-    """Creating comes before the object has a name; NodeRestriction checks it then."""
+    """Allows access to the object named after the node, and any create: NodeRestriction checks that name."""
     return verb == "create" or (verb in _WRITES_ONE and is_own)
 
 
@@ -131,7 +131,7 @@ class NodeGraph:
         if kind == "persistentvolumes":
             claim = self._claim_of_volume.get(name)
             return claim is not None and self.related(node, _CLAIMS, *claim)
-        # A pod does not spell out the names of the claims that are made for it.
+        # The names of ephemeral volumes' PVCs do not appear in the pod.
         words = (name, "ephemeral") if kind == _CLAIMS else (name,)
         if namespace and (kind, namespace, name) in self._needs(node, namespace, words):
             return True
@@ -141,11 +141,11 @@ class NodeGraph:
         return False
 
     def _needs(self, node: str, namespace: str, words: Sequence[str]) -> Iterator[Reference]:
-        """The node's pods that have one of these words, and what they refer to."""
+        """Yields the node's pods that contain one of `substrings`, and the objects they reference."""
         for pod in self._objects.having(resources.require("v1", "pods"), namespace, "spec.nodeName", node, words):
             metadata, found = pod["metadata"], set()
             yield "pods", metadata["namespace"], metadata["name"]
-            with self._troubles.of(f"{metadata['namespace']}/{metadata['name']}"):  # another program may have stored it
+            with self._troubles.of(f"{metadata['namespace']}/{metadata['name']}"):  # may be malformed
                 found = references.of_pod(pod)
             yield from found
 

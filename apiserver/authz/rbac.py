@@ -118,7 +118,7 @@ class RbacIndex:
 
 
 class RbacDecision(Struct, frozen=True):
-    """A cached RBAC decision: allowed for all resource names or only those in `named`. `problems` explains a denial."""
+    """A cached RBAC decision: allowed for all resource names, or only for those in `reasons_by_name`."""
 
     reason: str
     named: Mapping[str, str]
@@ -213,7 +213,7 @@ class ClusterRoleAggregationController:
         self._troubles = ErrorIsolator("aggregate roles")
         self._roles = rbac_resource("clusterroles")
         self._changed = asyncio.Event()
-        #: Those of all aggregated roles; None until a pass has ended. Roles that match none of them change nothing.
+        #: Selectors of all aggregated roles; None until a sync completes. Roles that match none are ignored.
         self._selectors: list[selectors.Selector] | None = None
         objects.on_change(self._roles, self._note)
 
@@ -251,7 +251,7 @@ class ClusterRoleAggregationController:
                 rules = aggregated_rules(role, roles)
             if rules is not None and rules != (role.get("rules") or []):
                 await self._write(name, rules)
-            await asyncio.sleep(0)  # each looks at all roles, and requests must not wait for hundreds of them
+            await asyncio.sleep(0)  # yield to requests: each iteration scans all roles
         self._selectors = found
 
     async def _write(self, name: str, rules: list[Obj]) -> None:

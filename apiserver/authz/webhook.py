@@ -30,7 +30,7 @@ class AccessReviewStatus(Struct):
 
 @dataclass(eq=False)
 class WebhookAuthorizer:
-    """Authorizes through a webhook, caching approvals for `allowed_seconds` and the rest for `refused_seconds`.
+    """Authorizes through a webhook, caching approvals for `authorized_ttl` and the rest for `unauthorized_ttl`.
 
     `on_error` is the decision if the webhook fails. With `conditions`, it is called only for matching requests.
     """
@@ -65,7 +65,7 @@ class WebhookAuthorizer:
             try:
                 status = await self.client.ask(body, AccessReviewStatus)
             except WebhookError as error:
-                log.warning("the authorization webhook does not answer: %s", error)
+                log.warning("authorization webhook request failed: %s", error)
                 raise AuthorizerError(str(error), self.on_error) from None
             self._known.put(spec, status, self.allowed_seconds if status.allowed else self.refused_seconds)
         if status.denied:
@@ -93,7 +93,7 @@ def spec_of(attributes: Attributes) -> Obj:
 
 
 def _fields(text: str) -> list[Obj]:
-    """A selector that cannot be read is left out, which makes the authorization check broader."""
+    """Converts a field selector to requirements. An invalid one is omitted, which broadens the check."""
     try:
         parsed = selectors.parse_fields(text).requirements
     except ValueError:
@@ -102,7 +102,7 @@ def _fields(text: str) -> list[Obj]:
 
 
 def _labels(text: str) -> list[Obj]:
-    """Like `_fields`, for labels. Leaves out comparisons of numbers, which the API has no form for."""
+    """Converts a label selector to requirements, omitting numeric comparisons, which the API cannot express."""
     try:
         parsed = selectors.parse_labels(text).requirements
     except ValueError:

@@ -31,9 +31,9 @@ App = Callable[[Scope, Receive, Send], Awaitable[None]]
 ROOT = "/ui"
 CLUSTER = f"{ROOT}/cluster"
 NAMESPACE, SERVICE = "kube-system", "kubernetes-dashboard"
-#: The longest body with which a browser can log in.
+#: Size limit of a login request.
 MAX_BODY_BYTES = 16 * 1024
-#: Anybody can begin to log in, so nobody may take long for it.
+#: Timeout for reading a login request; short, because it is unauthenticated.
 BODY_SECONDS = 5.0
 COOKIE = "skiff-dashboard"
 _COOKIE = f"{COOKIE}={{}}; Path={ROOT}/; Secure; HttpOnly; SameSite=Strict"
@@ -67,7 +67,7 @@ class DashboardMiddleware:
         if not token:
             await _reply(_error_response(errors.unauthorized("Log in: there is no session, or it has ended.")), send)
             return
-        known = ("skiff.answer", "skiff.upgrade", "skiff.guard")  # not the certificate, nor notes about the head
+        known = ("skiff.answer", "skiff.upgrade", "skiff.guard")  # drops the client certificate and cached headers
         extensions = {name: one for name, one in scope.get("extensions", {}).items() if name in known}
         raw: bytes = scope.get("raw_path") or scope["path"].encode()
         changed = {
@@ -156,7 +156,7 @@ async def _reply(answer: PageResponse, send: Send) -> None:
 KEY_HEADER = b"skiff-dashboard-key"
 #: Browsers cannot set headers on WebSockets: there the key is one of the protocols that they offer.
 KEY_PROTOCOL = "key.dashboard.skiff."
-#: Browsers drop cookies from 4096 bytes on, and sealing makes a third more of them.
+#: Browsers drop cookies of 4096 bytes or more, and base64 adds a third.
 MAX_TOKEN_BYTES = 2900
 _KEY_BYTES, _NONCE_BYTES = 32, 12
 #: Credentials in a browser's request; only the session's token may count.
@@ -171,7 +171,7 @@ def create_session(token: str) -> tuple[str, str]:
     Raises ValueError if the token is malformed or too long.
     """
     if not token or not token.isascii() or not token.isprintable() or " " in token:
-        raise ValueError("That is no token: it must be one word, as `skiffctl create token NAME` prints it.")
+        raise ValueError("Invalid token: it must be one word, as `skiffctl create token NAME` prints it.")
     if len(token) > MAX_TOKEN_BYTES:
         raise ValueError(f"This token is too long for a browser's cookie: {len(token)} bytes, {MAX_TOKEN_BYTES} fit.")
     key, nonce = secrets.token_bytes(_KEY_BYTES), secrets.token_bytes(_NONCE_BYTES)
@@ -289,14 +289,14 @@ def _names() -> frozenset[str]:
 
 
 def _bundled() -> list[str]:
-    """Without the libraries that only some pages need."""
+    """Returns the files in the bundle, which excludes libraries that only some pages need."""
     files = [name for name in sorted(_names()) if name.endswith((".js", ".css"))]
     return [name for name in files if "/" not in name or name.startswith("libraries/core")]
 
 
 @lru_cache(128)
 def _read(name: str, changed: int) -> _File:
-    """`changed` is the file's modification time, so that an edited file is read again."""
+    """Reads and compresses a static file. `mtime` is part of the cache key, so an edited file is reread."""
     if name == BUNDLE:
         data = orjson.dumps({one: (STATIC_DIRECTORY / one).read_text() for one in _bundled()})
     else:

@@ -1,6 +1,6 @@
 """The ciphers of stored values, in upstream's formats. Pure except for random nonces.
 
-`place` is the value's key in etcd. AES-GCM authenticates it, so that the encrypted value of one object cannot be copied
+`etcd_key` is the value's key. AES-GCM authenticates it, so that the encrypted value of one object cannot be copied
 to another. The errors are upstream's.
 """
 
@@ -22,7 +22,7 @@ from google.protobuf.message import DecodeError
 from apimachinery import names
 from skiff_pb.kms import service_pb2 as pb
 
-#: How encrypted values begin in etcd.
+#: Prefix of encrypted values in etcd.
 ENCRYPTED = b"k8s:enc:"
 _GCM_NONCE, _BLOCK, _BOX_NONCE, _BOX_TAG, _INFO = 12, 16, 24, 16, 32
 _TOO_SHORT = "the stored data was shorter than the required size"
@@ -191,7 +191,7 @@ class KmsEnvelopeProvider:
     def seal(self, plain: bytes, place: bytes) -> bytes:
         current = self.current
         if current is None or self._cipher is None:
-            raise TransformError(f"the KMS provider {self.name} has given no key yet")
+            raise TransformError(f"the KMS provider {self.name} has no data encryption key yet")
         if self.is_expired:
             raise TransformError(f'encryptedDEKSource with keyID hash "{hashed(current.key_id)}" expired')
         found = pb.EncryptedObject(

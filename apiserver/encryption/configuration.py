@@ -90,7 +90,7 @@ class Resources(StrictConfig, frozen=True):
         for resource in self.resources:
             group, plural = split(resource)
             if resource != resource.lower() or resource == "*" or resource in _NO_API or group == "extensions":
-                raise ValueError(f"{quote(resource)} is no resource that can be encrypted; all are *.*")
+                raise ValueError(f"{quote(resource)} cannot be encrypted; use *.* for all resources")
             if group == "events.k8s.io":
                 raise ValueError("events.events.k8s.io are stored as events of the core group: name those")
             if group == "*" and plural != "*":

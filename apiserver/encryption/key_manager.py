@@ -33,8 +33,8 @@ _FLAG = "encryption-provider-config"
 
 
 def declare(flags: FlagSet) -> None:
-    flags.string(_FLAG, "", "file that says which resources are encrypted in the store, and with which keys")
-    flags.boolean(f"{_FLAG}-automatic-reload", False, "read that file again when it changes")
+    flags.string(_FLAG, "", "path to the EncryptionConfiguration for encryption at rest")
+    flags.boolean(f"{_FLAG}-automatic-reload", False, "reload the encryption configuration when it changes")
 
 
 class EncryptionManager:
@@ -80,7 +80,7 @@ class EncryptionManager:
         await self.check()
 
     def _follow(self) -> None:
-        self._tasks = [spawn(plugin.run(), f"ask {plugin.envelopes.name}") for plugin in self._plugins]
+        self._tasks = [spawn(plugin.run(), f"poll {plugin.envelopes.name}") for plugin in self._plugins]
 
     async def run(self) -> None:
         """Reloads the configuration whenever it changes, if automatic reload is enabled."""
@@ -198,7 +198,7 @@ class KmsPlugin:
         return f"kmsv2 Provider {self._name} is not healthy, error: {', '.join(problems)}" if problems else ""
 
     async def _renew(self, key_id: str) -> None:
-        """Makes a new key if the plugin wraps with another key than before."""
+        """Generates a new DEK seed if the plugin's key ID has changed."""
         current = self.envelopes.current
         if current is not None and current.key_id == key_id:
             return

@@ -8,7 +8,7 @@ from apiserver.encryption.ciphers import ENCRYPTED, AesCbc, AesGcm, Cipher, Secr
 from apiserver.encryption.configuration import EncryptionConfiguration, Keys, Kms, split
 from apiserver.encryption.configuration import ProviderConfiguration as Configured
 
-#: Begins every encrypted value, whatever encrypted it.
+#: Upstream's error message.
 _ENCRYPTED_ALREADY = "identity transformer tried to read encrypted data"
 
 
@@ -70,7 +70,7 @@ class Providers:
 
     def __init__(self, members: Sequence[EncryptionProvider]) -> None:
         self._members = tuple(members)
-        #: Whether it reads values that nobody encrypted.
+        #: Whether unencrypted values can be read.
         self.reads_plain = any(not member.prefix for member in members)
 
     def name_of(self, value: bytes) -> str:

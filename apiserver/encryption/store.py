@@ -26,9 +26,9 @@ _OPERATIONS = Counter(
     "Values that were encrypted or decrypted",
     ("resource", "status", "transformation_type", "transformer_prefix"),
 )
-#: Begins the value of a key in a range or a watch if it cannot be decrypted or decoded; the reason follows.
+#: Prefix that replaces a value that cannot be decrypted or decoded, in a range or watch; the reason follows.
 UNREADABLE = b"unreadable: "
-#: Begins that reason if the value was decrypted, so that no other key would help.
+#: Prefix of that reason if decryption succeeded, so that other keys would not help.
 UNDECODABLE = "cannot decode the stored object: "
 _ROOT = "/registry/"
 _PROTOBUF = b"k8s\0"
@@ -112,7 +112,7 @@ class EncryptedStore(EtcdClient):
         return None if rules.is_empty or not key.startswith(b"/registry/") else rules.of(*resource_of(key.decode()))
 
     def _is_plain(self, kv: KeyValue) -> bool:
-        """Whether nothing has to be done: true for most values."""
+        """Returns whether a value needs neither decryption nor conversion, which is the common case."""
         is_json = kv.value.startswith(b"{") and self._chosen.rules.reads_all_plain
         return is_json and _to_convert(kv.key, kv.value) is None
 
@@ -125,7 +125,7 @@ class EncryptedStore(EtcdClient):
         return msgspec.structs.replace(kv, value=plain)
 
     async def _opened_or_marked(self, kv: KeyValue) -> KeyValue:
-        """One value that cannot be read must not hide all others."""
+        """Decodes a value, or marks it as unreadable so that it does not fail the whole list or watch."""
         try:
             plain, _ = await self._decrypt(kv)
             plain = _converted(kv.key, plain)
@@ -161,7 +161,7 @@ async def _open(chosen: ActiveEncryption, providers: Providers, key: bytes, valu
     try:
         return providers.open(value, key)
     except DekNotCachedError as locked:
-        raise TransformError(f"the key of {locked} was forgotten") from None
+        raise TransformError(f"the DEK of {locked} was evicted from the cache") from None
 
 
 def _count(key: bytes, status: str, kind: str, provider: str) -> None:

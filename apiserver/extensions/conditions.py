@@ -102,7 +102,7 @@ def _is_bundle(text: str) -> bool:
 
 
 def _structure(obj: Obj, now: float) -> None:
-    """Only definitions older than the rules for structural schemas can violate them."""
+    """Updates the NonStructuralSchema condition. Only CRDs that predate structural schemas can have it."""
     found = [*schemas.violations(obj["spec"].get("versions") or ())]
     if found:
         put(obj, "NonStructuralSchema", True, "Violations", aggregate(found), now)

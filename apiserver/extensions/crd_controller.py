@@ -42,7 +42,7 @@ class CRDController:
         self._writer = writer
         self._kinds = kinds
         self._clock = clock
-        #: Group -> definition -> the names accepted for it.
+        #: Group -> CRD name -> accepted names.
         self._names: dict[str, dict[str, Obj]] = {}
         self._dirty: dict[str, None] = {}
         self._bell = asyncio.Event()
@@ -55,13 +55,13 @@ class CRDController:
         granted = self._names.setdefault(group, {})
         before = granted.get(name)
         if name in self._emptying and (change.type == DELETED or not _needs_finalizing(obj)):
-            self._emptying.pop(name).cancel()  # it would go on with the next definition of this name
+            self._emptying.pop(name).cancel()  # it would otherwise act on a recreated CRD
         if change.type == DELETED:
             granted.pop(name, None)
         else:
             granted[name] = (obj.get("status") or {}).get("acceptedNames") or {}
             self._mark(name)
-        if before and granted.get(name) != before:  # another definition may be waiting for these names
+        if before and granted.get(name) != before:  # another CRD may be waiting for these names
             for other in granted:
                 self._mark(other)
 
@@ -81,7 +81,7 @@ class CRDController:
                 try:
                     await self._sync(name)
                 except (StatusError, RpcError) as error:
-                    log.warning("the status of the CustomResourceDefinition %s: %s; trying again", name, error)
+                    log.warning("failed to sync CustomResourceDefinition %s: %s; retrying", name, error)
                     self._mark(name)
                     await self._clock.sleep(RETRY_SECONDS)
 
@@ -102,7 +102,7 @@ class CRDController:
         await self._write(name, change)
 
     def _read(self, name: str) -> Obj | None:
-        """Reads the definition anew each time: decoded schemas may be large, so they are not kept."""
+        """Decodes a CRD from the cache. The result is not kept, since schemas may be large."""
         entry = self._feed.cache(CRDS).get("", name)
         return entry.peek() if entry is not None else None
 
@@ -116,7 +116,7 @@ class CRDController:
     # -- Deletion
 
     async def _empty(self, name: str) -> None:
-        """Repeats until no instance is left and the definition is removed."""
+        """Deletes all custom resources of a terminating CRD and removes its finalizer, retrying until done."""
         while True:
             try:
                 await self._say(name, "InstanceDeletionInProgress", "CustomResource deletion is in progress")
@@ -131,7 +131,7 @@ class CRDController:
             await self._clock.sleep(RETRY_SECONDS)
 
     async def _say(self, name: str, reason: str, message: str, is_over: bool = False) -> None:
-        """Sets the condition Terminating. If the deletion `is_over`, it also removes the finalizer."""
+        """Sets the Terminating condition. If `finished`, also removes the finalizer."""
 
         def change(current: Obj) -> Obj | None:
             if not _needs_finalizing(current):  # etcd has a newer CRD than the cache
@@ -171,7 +171,7 @@ class CRDController:
         if failed:
             return "InstanceDeletionFailed", f"could not issue all deletes: {failed[0].message}"
         end = self._clock.monotonic() + DELETION_TIMEOUT_SECONDS
-        while (cache := self._feed.cache(info)).entries or not cache.loaded:  # a changed definition gets a new cache
+        while (cache := self._feed.cache(info)).entries or not cache.loaded:  # a changed CRD gets a new cache
             if self._clock.monotonic() > end:
                 detail = "context deadline exceeded"
                 return "InstanceDeletionCheck", f"could not confirm zero CustomResources remaining: {detail}"

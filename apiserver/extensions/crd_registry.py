@@ -57,7 +57,7 @@ class CRDRegistry:
             return
         try:
             self._install(obj, change.entry.data)
-        except Exception as error:  # noqa: BLE001 - one bad definition must not stop the feed
+        except Exception as error:  # noqa: BLE001 - one bad CRD must not stop the reflector
             log.error("the CustomResourceDefinition %s cannot be served: %r", name, error)
 
     def _install(self, obj: Obj, data: bytes) -> None:
@@ -65,8 +65,8 @@ class CRDRegistry:
         known = self._installed.get(name)
         crd = ServedCRD(obj, data)
         if crd.resources[crd.storage].etcd_prefix in _OWN_PREFIXES:
-            return  # its instances would be the cluster's own objects, and go with it
-        # As upstream, a version in which the server has kinds of its own has no others.
+            return  # it shares storage with a built-in resource, whose objects would be deleted with the CRD
+        # As in upstream, a CRD cannot add kinds to a built-in group version.
         crd.served = [one for one in crd.served if not self._catalog.is_builtin_version(crd.group, one)]
         if known is not None and known.signature == crd.signature:
             known.data = data
@@ -78,7 +78,7 @@ class CRDRegistry:
         for version in crd.versions.values():
             if version.terminating != terminating:
                 version.terminating = terminating
-                self._catalog.changed()  # discovery names other verbs
+                self._catalog.changed()  # the verbs in discovery change
 
     def _add(self, made: ServedCRD) -> None:
         self._installed[made.name] = made
@@ -112,7 +112,7 @@ class CRDRegistry:
         else:
             prepare = functools.partial(versions.prepare, made.versions[made.storage])
             cache = ResourceCache(prefix, Indexer(extra=made.selectable), prepare)
-        # New defaults and pruning change objects without an event: who has listed them before must list again.
+        # New defaults and pruning change objects without an event, so clients must relist.
         cache.floor = self._feed.cache(CRDS).entries[made.name].revision
         return cache
 
@@ -153,7 +153,7 @@ class ServedCRD:
         self.names: Obj = (obj.get("status") or {}).get("acceptedNames") or {}
         self.namespaced = spec["scope"] == "Namespaced"
         self.conversion: Obj = spec.get("conversion") or {}
-        # It changes whenever a part of the definition changes that matters for serving.
+        # The signature changes whenever a part of the CRD that affects serving does.
         names = orjson.dumps(self.names, option=orjson.OPT_SORT_KEYS).decode()
         self.signature = f"{metadata.get('uid')} {metadata.get('generation')} {names}"
         self.by_webhook = self.conversion.get("strategy") == "Webhook" and len(spec["versions"]) > 1

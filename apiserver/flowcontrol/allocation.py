@@ -10,7 +10,7 @@ from apiserver.flowcontrol.queues import QueuingConfig
 from component_base.rounding import half_away_from_zero
 
 DEFAULT_SHARES = 30
-#: The smoothing factor of upstream: how slowly a remembered peak of demand fades.
+#: Upstream's smoothing factor: how slowly a demand peak decays.
 SMOOTHING = 0.977
 
 

@@ -57,7 +57,7 @@ class ApfController:
             try:
                 await reconcile_bootstrap_objects(self._objects)
             except StatusError as error:
-                log.warning("putting flow control's objects right: %s; trying again", error)
+                log.warning("failed to reconcile bootstrap APF objects: %s; retrying", error)
 
     async def keep(self) -> None:
         """Updates Dangling conditions and recreates deleted mandatory objects on every change. Runs forever."""
@@ -69,7 +69,7 @@ class ApfController:
                         await self._objects.ensure(info(plural), obj)
                 await self._conditions()
             except StatusError as error:
-                log.warning("keeping flow control's objects: %s; trying again", error)
+                log.warning("failed to sync APF objects: %s; retrying", error)
                 await self._clock.sleep(RETRY_SECONDS)
                 continue
             await self._changed.wait()

@@ -136,7 +136,7 @@ class InFlightRequests:
             raise TooManyRequestsError
 
     def enter(self, is_write: bool, at: float) -> None:
-        """Counts a request as started. `at` is the approximate current time."""
+        """Counts a request as started. `now` is the approximate current time."""
         if at >= self._until:
             self._turn(at)
         count = self._now[is_write] = self._now[is_write] + 1
@@ -161,5 +161,5 @@ class InFlightRequests:
     def families(self, monotonic: Callable[[], float]) -> Iterator[Family]:
         reads, writes = self.most(monotonic())
         samples = ('request_kind="readOnly"', reads), ('request_kind="mutating"', writes)
-        about = "The most requests at a time in the last second"
+        about = "Peak number of in-flight requests in the last second"
         yield Family("apiserver_current_inflight_requests", "gauge", about, samples)

@@ -78,7 +78,7 @@ class PriorityLevel:
         self.demand = SeatDemandIntegrator()
         self.shape = shape
         self.queues = [Queue(index) for index in range(shape.queues)]
-        #: Queues with waiting requests, and when the first of these would finish. Equals take turns, in this order.
+        #: Virtual finish time of the first request in each non-empty queue. Ties are served round-robin.
         self._lines: dict[Queue, float] = {}
         #: The number of queues with waiting or running requests.
         self._busy = 0
@@ -156,7 +156,7 @@ class PriorityLevel:
         self.waiting -= 1
         self.seats_waiting -= ticket.seats
 
-    # -- Turns
+    # -- Dispatching
 
     def dispatch(self, now: float) -> None:
         """Starts waiting requests, in the order of virtual time, while seats are free."""

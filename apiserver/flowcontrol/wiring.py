@@ -20,7 +20,7 @@ from component_base.tasks import spawn
 
 
 class FlowControl:
-    """The components of API Priority and Fairness. `gate` is None if it is disabled."""
+    """The components of API Priority and Fairness. `limiter` is None if it is disabled."""
 
     def __init__(
         self, values: Values, seats: int, objects: Objects, feed: Reflector, catalog: Catalog, clock: Clock
@@ -87,10 +87,10 @@ def _families(configuration: Configuration) -> Iterator[Family]:
         samples = [(f'priority_level="{level}"', of_level(one)) for level, one in list(configuration.levels.items())]
         yield Family(_PREFIX + name, "gauge", "Seats and requests at present", samples)
 
-    dispatched = Family(f"{_PREFIX}dispatched_requests_total", "counter", "Requests let through")
-    rejected = Family(f"{_PREFIX}rejected_requests_total", "counter", "Requests refused")
-    waits = Family(f"{_PREFIX}request_wait_duration_seconds", "histogram", "Time in queues, of those that waited")
-    runs = Family(f"{_PREFIX}request_execution_seconds", "histogram", "Time with a seat")
+    dispatched = Family(f"{_PREFIX}dispatched_requests_total", "counter", "Requests dispatched")
+    rejected = Family(f"{_PREFIX}rejected_requests_total", "counter", "Requests rejected")
+    waits = Family(f"{_PREFIX}request_wait_duration_seconds", "histogram", "Wait time of queued requests")
+    runs = Family(f"{_PREFIX}request_execution_seconds", "histogram", "Request execution time")
     for key, counts in list(configuration.counts.items()):
         labels = labelled(_BY_SCHEMA, key)
         dispatched.add(labels, counts.dispatched)

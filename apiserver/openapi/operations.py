@@ -107,7 +107,7 @@ class ResourceOperations:
             yield from self._watches(inside)
 
     def _operation(self, verb: str, path: str, rest: str, description: str, kind: Kind | None = None) -> Operation:
-        """`rest`: what follows the kind in the identifier."""
+        """Builds an operation without body or responses. `suffix` follows the kind in its operationId."""
         names = tuple(one for one in ("namespace", "name", "path") if f"{{{one}}}" in path)
         scope = "Namespaced" if self._info.namespaced and not rest.endswith("ForAllNamespaces") else ""
         word, more = ("delete", "Collection") if verb == "deletecollection" else (_WORDS.get(verb, verb), "")
@@ -146,7 +146,7 @@ class ResourceOperations:
         return replace(operation, gives=STREAMS) if verb == "list" and info.custom is None else operation
 
     def _item(self, verb: str, path: str, one: SubresourceInfo) -> Operation:
-        """The operation for an object, or for its subresource `one` if that has a name."""
+        """Builds the operation for an object, or for `subresource` if that has a name."""
         info, kind = self._info, (one.group, one.version, one.kind)
         part = f"{one.name} of " if one.name else ""
         text = {

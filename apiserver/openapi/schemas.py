@@ -12,10 +12,10 @@ import orjson
 from apimachinery import Obj
 from apimachinery.schema import definitions, field_tags
 
-#: What the package does not describe.
+#: Descriptions that `kubernetes-validate` lacks.
 _DESCRIPTIONS = {
     "io.k8s.apimachinery.pkg.util.intstr.IntOrString": (
-        "A whole number of 32 bits, or a text: a port is named so (80, http), or a part of something (2, 25%)."
+        "A 32-bit integer or a string, such as a port number or name (80, http), or a count or percentage (2, 25%)."
     ),
     "io.k8s.apimachinery.pkg.api.resource.Quantity": (
         "An amount: a decimal number with an optional suffix. n, u and m stand for billionths, millionths and "

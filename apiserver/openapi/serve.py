@@ -158,7 +158,7 @@ class OpenApi:
     async def _get(self, name: str, build: Build, added: Mapping[str, bytes] | None = None) -> Document:
         """The up-to-date document. Requests that arrive while it is built wait for the same result.
 
-        What other servers have `added` is fetched before, since they may hang.
+        The caller fetches `remote_documents` outside the lock, since extension API servers may hang.
         """
         generation = self._catalog.generation
         theirs = ",".join(f"{path}:{hashlib.sha256(data).hexdigest()}" for path, data in (added or {}).items())

@@ -61,7 +61,7 @@ async def relay(response: httpx.Response, send: Send, links: UrlRewriter | None 
                 sent = piece if page is None else page.feed(piece)
                 await send({"type": "http.response.body", "body": sent, "more_body": True})
     except (httpx.TransportError, zlib.error):
-        # the head is sent already: a response without its end is the only way left to report the failure
+        # The headers are already sent, so an incomplete response is the only way to signal the failure.
         return
     await send({"type": "http.response.body", "body": page.end() if page is not None else b""})
 

@@ -15,7 +15,7 @@ ATTRIBUTES = frozenset(b"action cite classid codebase data formaction href icon 
 ATTRIBUTES |= {b"background", b"poster", b"usemap"}
 #: A longer tag is passed on unchanged, since the text that waits for its end must be bounded.
 MAX_TAG = 64 << 10
-#: The most bytes to unpack at a time; the rest stays packed until the client has read them.
+#: Maximum bytes to decompress at a time; the rest stays compressed until the client has read them.
 MAX_UNPACKED = 256 << 10
 
 _TAG = re.compile(rb"""<([A-Za-z][^\s/>]*)(?:[^>"']|"[^"]*"|'[^']*')*>""")

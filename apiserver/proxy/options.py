@@ -12,10 +12,10 @@ from component_base.rng import Rng, system_rng
 
 
 def declare(flags: FlagSet) -> None:
-    flags.string("kubelet-certificate-authority", "", "PEM authority of kubelets' serving certificates")
-    flags.string("kubelet-client-certificate", "", "PEM certificate shown to kubelets")
-    flags.string("kubelet-client-key", "", "its key")
-    flags.port("kubelet-port", 10250, "port of kubelets whose Node tells none")
+    flags.string("kubelet-certificate-authority", "", "CA bundle that verifies kubelet serving certificates")
+    flags.string("kubelet-client-certificate", "", "PEM client certificate for connections to kubelets")
+    flags.string("kubelet-client-key", "", "PEM key of --kubelet-client-certificate")
+    flags.port("kubelet-port", 10250, "kubelet port, if the Node's status has none")
     types = ("Hostname", "InternalDNS", "InternalIP", "ExternalDNS", "ExternalIP")
     flags.strings("kubelet-preferred-address-types", types, "which of a node's addresses to use, in this order")
 

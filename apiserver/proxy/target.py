@@ -175,8 +175,11 @@ class TlsClients:
     async def _tls(
         self, name: Hashable, make_context: Callable[[], ssl.SSLContext]
     ) -> tuple[ssl.SSLContext, httpx.AsyncClient]:
-        """The client follows no redirects and ignores the environment's proxies. Raises OSError or ValueError."""
-        from http.cookiejar import CookieJar, DefaultCookiePolicy  # as late as httpx
+        """Returns the cached TLS context and client for `name`. Raises OSError or ValueError.
+
+        The client follows no redirects and ignores proxy environment variables.
+        """
+        from http.cookiejar import CookieJar, DefaultCookiePolicy  # lazy import, like httpx
 
         found = self._known.get(name)
         try:
@@ -185,7 +188,7 @@ class TlsClients:
                 context = await asyncio.to_thread(make_context)
                 limits = httpx.Limits(max_keepalive_connections=64, keepalive_expiry=self._idle_seconds)
                 timeout = httpx.Timeout(None, connect=DIAL_SECONDS)
-                nowhere = CookieJar(DefaultCookiePolicy(allowed_domains=()))  # each user has his own cookies
+                nowhere = CookieJar(DefaultCookiePolicy(allowed_domains=()))  # never share cookies between users
                 client = httpx.AsyncClient(
                     verify=context, timeout=timeout, limits=limits, trust_env=False, cookies=nowhere
                 )

@@ -54,7 +54,7 @@ class ClusterIPAllocator:
                 continue
             for tries, address in enumerate(self._candidates(network), 1):
                 if not tries % _TRIES_AT_ONCE:
-                    await asyncio.sleep(0)  # a full range may be large, and others wait
+                    await asyncio.sleep(0)  # yield to other requests while scanning a large, full CIDR
                 if self._objects.get(self._info, "", address) is None and await self._claim(
                     address, namespace, name, dry_run
                 ):
@@ -63,7 +63,7 @@ class ClusterIPAllocator:
 
     def _candidates(self, network: Network) -> Iterator[str]:
         size = min(network.num_addresses, 1 << 32)
-        # The first addresses are left to users who ask for a certain one.
+        # The lowest addresses are preferably left for static allocation.
         low = min(max(16, size // 16), 256) if size >= 32 else 0
         last = size - (1 if network.version == 4 else 0)
         if last <= 1:
@@ -107,9 +107,9 @@ class ServiceCIDRs:
     def __init__(self, objects: Objects, configured: Sequence[Network]) -> None:
         self.configured = tuple(configured)
         self._present: dict[str, Obj] = {}
-        #: The ranges that Services may have addresses of.
+        #: The CIDRs that existing cluster IPs may belong to.
         self.known = self.configured
-        #: Those that new addresses may be taken from.
+        #: The CIDRs that new cluster IPs may be allocated from.
         self.ready = self.configured
         objects.on_change(require("networking.k8s.io/v1", "servicecidrs"), self._hear)
 

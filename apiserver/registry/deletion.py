@@ -9,7 +9,7 @@ from apimachinery.integers import MAX_INT64
 from apimachinery.resources import ResourceInfo
 
 ORPHAN, FOREGROUND = "orphan", "foregroundDeletion"
-#: The option that deletes what cannot be read: its finalizers are lost with it.
+#: The DeleteOptions field that force-deletes a corrupt object, skipping its finalizers.
 UNSAFE_DELETE_OPTION = "ignoreStoreReadErrorWithClusterBreakingPotential"
 _POLICIES = ("Foreground", "Background", "Orphan")
 DEFAULT_GRACE = 30
@@ -88,11 +88,11 @@ def decide(info: ResourceInfo, obj: Obj, options: Options, now: float) -> Deleti
         if not running:
             return DeletionDecision(not waiting, new if waiting and changed else None)
         if options.grace is None or options.grace >= running:
-            return DeletionDecision(False)  # the policy stays, too
+            return DeletionDecision(False)  # the propagation policy does not change either
         _shorten(metadata, options.grace if options.grace >= 0 else 1, now)
         return DeletionDecision(not waiting and not metadata["deletionGracePeriodSeconds"], new)
     grace = _grace(info, obj, options)
-    if grace == 0 and not waiting and not is_namespace:  # its end always begins with this phase
+    if grace == 0 and not waiting and not is_namespace:  # a namespace always becomes Terminating first
         if info.group_resource != "pods":
             return DeletionDecision(True)
         mark(metadata, 0, now)  # the response shows the grace period of the deletion, also if it is 0
@@ -125,10 +125,10 @@ def mark(metadata: Obj, grace: int, now: float) -> None:
 
 
 def _shorten(metadata: Obj, grace: int, now: float) -> None:
-    """The new grace period counts from the first request."""
+    """Shortens a running grace period. The new period counts from the first DELETE."""
     end = timestamps.parse(metadata["deletionTimestamp"]) - metadata["deletionGracePeriodSeconds"] + grace
     if end < now // 1:
-        end, grace = now, min(grace, 1)  # its kubelet still has to end it
+        end, grace = now, min(grace, 1)  # the kubelet still has to terminate the pod
     metadata["deletionTimestamp"] = timestamps.format(end)
     metadata["deletionGracePeriodSeconds"] = grace
 
@@ -144,7 +144,7 @@ def admission_options(info: ResourceInfo, obj: Obj, options: Options) -> Obj:
 
 
 def _grace(info: ResourceInfo, obj: Obj, options: Options) -> int:
-    """Only pods have a grace period, and only those that a kubelet runs."""
+    """Returns the grace period in seconds; 0 for anything but a scheduled, non-terminal pod."""
     if info.group_resource != "pods" or not (obj.get("spec") or {}).get("nodeName") or has_ended(obj):
         return 0
     period = obj["spec"].get("terminationGracePeriodSeconds") if options.grace is None else options.grace

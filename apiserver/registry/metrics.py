@@ -33,9 +33,9 @@ def told(
         try:
             size, taken = asyncio.run_coroutine_threadsafe(ask(), loop).result()
         except (RpcError, TimeoutError) as error:
-            log.info("the store does not tell its size: %s", error or "no answer")
+            log.info("failed to get the etcd database size: %s", error or "no response")
             return
-        bytes_used = Family("apiserver_storage_size_bytes", "gauge", "Size of the store's database")
+        bytes_used = Family("apiserver_storage_size_bytes", "gauge", "Size of the etcd database")
         bytes_used.add('storage_cluster_id="etcd-0"', size)
         yield bytes_used
         yield from _used_and_free("nodeport", "ports", [("", taken, len(ports.ports) - taken)])
@@ -54,8 +54,8 @@ def _of_addresses(networks: Sequence[Network], taken: Sequence[str]) -> Iterator
 
 
 def _used_and_free(allocator: str, what: str, rows: Sequence[tuple[str, int, int]]) -> tuple[Family, Family]:
-    used = Family(f"kube_apiserver_{allocator}_allocator_allocated_{what}", "gauge", "Those that Services have")
-    free = Family(f"kube_apiserver_{allocator}_allocator_available_{what}", "gauge", "Those that are left")
+    used = Family(f"kube_apiserver_{allocator}_allocator_allocated_{what}", "gauge", "Allocated to Services")
+    free = Family(f"kube_apiserver_{allocator}_allocator_available_{what}", "gauge", "Available for Services")
     for labels, taken, left in rows:
         used.add(labels, taken)
         free.add(labels, left)
@@ -68,7 +68,7 @@ _WATCH = ("verb", "group", "version", "resource", "subresource", "scope", "compo
 def families(catalog: Catalog, feed: Reflector) -> Iterator[Family]:
     objects = Family("apiserver_resource_objects", "gauge", "Stored objects")
     older = Family("apiserver_storage_objects", "gauge", "Stored objects (deprecated)")
-    watches = Family("apiserver_longrunning_requests", "gauge", "Requests that have no end of their own")
+    watches = Family("apiserver_longrunning_requests", "gauge", "Active long-running requests")
     counted = set()
     for info in catalog.stored():
         if info.storage_api_version != info.api_version or info.group_resource in counted:

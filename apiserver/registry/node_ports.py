@@ -31,8 +31,9 @@ class NodePortAllocator:
         self._rng = rng
 
     async def take(self, wanted: Iterable[int], count: int, dry_run: bool = False) -> list[int]:
-        """Atomically allocates the `wanted` ports and `count` free ones, which it returns. Raises
-        `PortAllocationError`.
+        """Atomically allocates the `specific` ports and `count` free ones, and returns the latter.
+
+        Raises `PortAllocationError`.
         """
         requested, low = list(wanted), self.ports[0]
         if not requested and not count:
@@ -79,7 +80,7 @@ class NodePortAllocator:
     async def repair(self, judge: Callable[[Set[int] | None], Awaitable[Iterable[int]]]) -> None:
         """Rewrites the allocation bitmap, retrying on conflict.
 
-        `judge` gets the allocated ports, or None if etcd has no valid bitmap, and returns the ports that should be.
+        `rebuild` gets the allocated ports, or None if etcd has no valid bitmap, and returns the ports that should be.
         """
         for _ in range(_TRIES):
             kv, written = await self._read()
@@ -118,7 +119,7 @@ class NodePortAllocator:
 
 
 async def take(ports: NodePortAllocator, new: Obj, old: Obj | None, taken: list[int], dry_run: bool) -> None:
-    """Allocates the ports that `old` does not have yet, writes them into `new`, and adds them to `taken`.
+    """Allocates the ports that `old` does not have yet, writes them into `new`, and adds them to `allocated`.
 
     Raises StatusError 422 for a port in `spec.ports`, and 500 for one of health checks or if none is free.
     """
@@ -137,13 +138,11 @@ async def take(ports: NodePortAllocator, new: Obj, old: Obj | None, taken: list[
     taken += [number for _, number in wanted]
     checks = needs_health_port(spec) and not needs_health_port((old or {}).get("spec") or {})
     requested = spec.get("healthCheckNodePort") if checks else None
-    if requested and (
-        not dry_run or 0 < requested < 65536
-    ):  # as upstream's, a dry run leaves others to the validation: 422
+    # As in upstream, a dry run leaves an invalid port number to validation, which returns 422.
+    if requested and (not dry_run or 0 < requested < 65536):
         try:
-            await ports.take(
-                (*taken, requested) if dry_run else (requested,), 0, dry_run
-            )  # a dry run has not kept `taken`
+            # A dry run has not stored the earlier allocations, so they are repeated to detect a collision.
+            await ports.take((*taken, requested) if dry_run else (requested,), 0, dry_run)
         except PortAllocationError as refused:
             raise errors.internal(f"failed to allocate requested HealthCheck NodePort {requested}: {refused}") from None
         taken.append(requested)

@@ -61,7 +61,7 @@ class ServiceAllocators(WriteHook):
         return finish
 
     async def _release(self, what: _Allocations) -> None:
-        """A failure here changes nothing of the Service's write, and `repair` frees later what is left."""
+        """Releases cluster IPs and node ports. Errors are ignored: the repair controller frees leaks later."""
         for address in what.addresses:
             with suppress(errors.StatusError):
                 await self.addresses.give_back(address)
@@ -95,7 +95,7 @@ class ServiceAllocators(WriteHook):
 
 
 def _to_allocate(spec: Obj, before: Obj | None) -> range:
-    """The places in `clusterIPs` that need an address. Validation rejects to replace one that a Service has."""
+    """Returns the indices in `clusterIPs` that need an allocation. Validation rejects changing an existing IP."""
     if spec.get("type") == "ExternalName" or spec.get("clusterIP") == NONE:
         return range(0)
     families = len(spec["ipFamilies"])
@@ -129,7 +129,7 @@ _WITH_ADDRESSES = ("ClusterIP", "NodePort", "LoadBalancer")
 def init_ip_families(spec: Obj, before: Obj | None, served: Sequence[str]) -> list[FieldError]:
     """Defaults `ipFamilyPolicy` and `ipFamilies` in place. Returned errors are reported without further validation.
 
-    `before` is the stored spec, if any. `served` are the cluster's IP families, the primary first.
+    `old_spec` is the stored spec, if any. `cluster_families` are the cluster's IP families, the primary first.
     """
     if spec.get("type") == "ExternalName" or (before is not None and _stays_dual(spec, before)):
         return []

@@ -26,7 +26,7 @@ T = TypeVar("T")
 
 @lru_cache(maxsize=100)
 def _threads(definition: str) -> ThreadPoolExecutor:
-    """Decisions wait for webhooks: each definition has threads of its own, so that a slow one delays no other."""
+    """Returns the thread pool of a CRD. Each has its own, so that a slow conversion webhook delays no other."""
     return ThreadPoolExecutor(16, definition)
 
 

@@ -92,7 +92,7 @@ class WriteContext(Struct, eq=False):
     size: int = 0
     #: Seconds that the client waits for the response.
     patience: float = inf
-    #: Awaited between two steps: lets other requests take the last one, too.
+    #: Awaited between steps, so that concurrent requests run each step together; see `serving.cohorts`.
     turn: Turn = AT_ONCE
 
 
@@ -150,7 +150,7 @@ class Writer:
         dedupe_owner_references(obj, write.warnings, admitted=True)
         _complete_changed(info, obj, request, managers, write)
 
-        # The server adds what only it decides: name, uid, first status, addresses.
+        # Fill in the server-assigned fields: name, UID, initial status, cluster IPs.
         cache, metadata, now = self._feed.cache(info), obj["metadata"], self._clock.now()
         metadata |= {"uid": uuid4(), "creationTimestamp": timestamps.format(now)}
         namespace = metadata.get("namespace") or ""
@@ -200,7 +200,7 @@ class Writer:
                 await settle(done)
 
     def _free_name(self, cache: ResourceCache, namespace: str, prefix: str) -> str:
-        """Another request may take the name before this one: one in some millions gets a 409 for it."""
+        """Generates a name that is not in the cache. A concurrent request may, very rarely, take it first (409)."""
         while True:
             name = prefix[:_MAX_GENERATED_BASE] + suffix(self._rng)
             if cache.get(namespace, name) is None:
@@ -237,7 +237,7 @@ class Writer:
             assert obj is not None
             check_preconditions(info, {"name": name}, obj["metadata"].get("uid") or None)
             sent_revision(obj["metadata"])
-            if not write.dry_run:  # it is of another cluster, or of an earlier object
+            if not write.dry_run:  # the resourceVersion is from another cluster or a deleted object
                 obj["metadata"].pop("resourceVersion", None)
             try:
                 return WriteResult(await self.create(info, obj, write, may_create), created=True)
@@ -251,7 +251,7 @@ class Writer:
     async def _swap(
         self, info: ResourceInfo, namespace: str, name: str, attempt: Attempt, write: WriteContext
     ) -> WriteResult:
-        """Writes based on the cached object; if that was stale, tries again with etcdd one.
+        """Writes based on the cached object; if that was stale, retries with the object from etcd.
 
         `attempt` gets None for an absent object, and returns None if another write was faster. A rejection that is
         based on the cached object is only raised if etcd still has the same version.
@@ -266,7 +266,7 @@ class Writer:
         for _ in range(_SWAP_TRIES):
             try:
                 written = await attempt(entry)
-            except StatusError:  # in a variable, it would keep this frame and all objects for the garbage collector
+            except StatusError:  # not bound to a name: that would keep this frame alive until the next GC
                 if is_from_store or entry is None:
                     raise
                 latest = await self.latest(info, namespace, name)
@@ -446,7 +446,7 @@ class Writer:
         except RpcError:
             if not decision.remove:
                 raise
-            return await self._remove(info, entry, final, write)  # a full store takes no mark, but a deletion
+            return await self._remove(info, entry, final, write)  # a full etcd rejects updates but allows deletes
         if not at:
             return None
         marked = cache.written(entry.key, own, at, entry.lease)
@@ -454,7 +454,7 @@ class Writer:
             return WriteResult(marked)
         if (removed := await self._remove(info, marked, marked, write)) is not None:
             return removed
-        # Somebody has written it in between, and thereby removed it, unless he has added a finalizer.
+        # A concurrent update has removed the object, unless it added a finalizer.
         return WriteResult(marked, removed=await self._store.raw(f"{info.etcd_prefix}/{entry.key}") is None)
 
 
@@ -486,7 +486,7 @@ def _is_being_deleted(present: KeyValue | None) -> bool:
 async def _validate(
     info: ResourceInfo, name: str, validate: Callable[[], Sequence[FieldError]], write: WriteContext, size: int
 ) -> None:
-    """Raises StatusError 422."""
+    """Runs validation, in a thread for large objects. Raises StatusError 422; tolerated errors become warnings."""
     await write.turn
     if found := await offload(
         validate, size, _SELECTORS_OFFLOAD_BYTES if info.strategy.is_slow_to_judge else OFFLOAD_BYTES
@@ -498,7 +498,7 @@ async def _validate(
 
 
 def _keep_identity(info: ResourceInfo, new: Obj, old: Obj, write: WriteContext) -> None:
-    """Fills in what the server knows of the object. Raises StatusError 409 if the client means another one."""
+    """Copies server-managed metadata from the old object. Raises StatusError 409 on a UID or version mismatch."""
     metadata, before = new["metadata"], old["metadata"]
     if not write.patched:
         check_preconditions(info, before, metadata.get("uid") or None)
@@ -514,7 +514,10 @@ def _keep_identity(info: ResourceInfo, new: Obj, old: Obj, write: WriteContext) 
 
 
 def _complete(new: Obj, old: Obj | None, subresource: str, write: WriteContext, info: ResourceInfo) -> Obj:
-    """Returns an object of an alpha or beta version as the stable one, whose admission and rules hold for it."""
+    """Applies defaults and updates managedFields.
+
+    An alpha or beta object is converted to the stable version, whose admission and validation apply to it.
+    """
     write_strategy.apply_defaults(info, new)
     if write.manage is not None:
         write.manage(info, write_strategy.as_stored(info, new), old, subresource)
@@ -528,10 +531,10 @@ def _complete(new: Obj, old: Obj | None, subresource: str, write: WriteContext, 
 def _complete_changed(
     info: ResourceInfo, obj: Obj, request: AdmissionRequest, managers: list[Obj] | None, write: WriteContext
 ) -> None:
-    """After webhooks or policies have changed the object; our own plugins write complete ones.
+    """Restores metadata and defaults after a webhook or policy mutated the object; built-in plugins need no fix-up.
 
-    They may leave out what names the object, but make no other one of it. `managers` are its managedFields from before:
-    old webhooks drop the parts of them that they do not know.
+    A mutation may omit the object's identity but not change it. `old_managed_fields` is restored if an outdated webhook
+    has corrupted managedFields.
     """
     if not request.changed:
         return

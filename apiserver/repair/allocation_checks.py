@@ -149,7 +149,7 @@ def owner(address: Obj) -> tuple[str, str] | None:
     return parent.get("namespace") or "", parent.get("name") or ""
 
 
-#: The pass in which a taken port without a Service is freed: before, another server may still be storing its Service.
+#: Number of passes before a leaked port is freed; until then another apiserver may still be storing its Service.
 PASSES = 3
 
 
@@ -163,7 +163,7 @@ class PortCheckResult(Struct, frozen=True):
 def check_node_ports(
     written: Set[int] | None, services: Iterable[Obj], ports: range, leaks: Mapping[int, int]
 ) -> PortCheckResult:
-    """Compares Services' node ports with `written`, the ports allocated in etcd (None if there is no valid bitmap)."""
+    """Compares Services' node ports with `stored`, the ports allocated in etcd (None if there is no valid bitmap)."""
     taken: set[int] = set()
     findings: list[Finding] = []
     for service in services:

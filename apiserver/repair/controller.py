@@ -36,7 +36,7 @@ class RepairController:
         self._events = RepairEventRecorder(objects, clock, hostname)
         self._queue: WorkQueue[Key] = WorkQueue("services", clock, max_delay=_MAX_DELAY)
         self._leaks: Mapping[int, int] = {}
-        #: The addresses of each Service and the Service of each address, if they were in order; not read again.
+        #: Cluster IPs by Service, and the owner of each valid IPAddress. Consistent pairs are not reread from etcd.
         self._held: dict[Key, list[str]] = {}
         self._owners: dict[str, Key] = {}
 
@@ -54,7 +54,7 @@ class RepairController:
         metadata = (new or old or {})["metadata"]
         key = (metadata["namespace"], metadata["name"])
         for address in set(self._held.get(key, ())).difference(addresses_of(new or {})):
-            self._queue.add_after(("", address), _SETTLED_SECONDS)  # the server that should free it may have ended
+            self._queue.add_after(("", address), _SETTLED_SECONDS)  # the apiserver that should free it may have exited
         if new is None:
             self._held.pop(key, None)
         else:
@@ -88,14 +88,14 @@ class RepairController:
             try:
                 if not self._is_in_order(key):
                     await (self._service(*key) if key[0] else self._address(key[1]))
-                    if key[0]:  # what is wrong with it may end without a change of it: another Service goes
+                    if key[0]:  # recheck later: deleting another Service may resolve the conflict
                         self._queue.add_after(key, _MAX_DELAY)
                 self._queue.forget(key)
             except StatusError as error:
-                log.info("the addresses of %s: %s; trying again", "/".join(filter(None, key)), error)
+                log.info("failed to repair cluster IPs of %s: %s; retrying", "/".join(filter(None, key)), error)
                 self._queue.add_rate_limited(key)
             except Exception:  # one Service that cannot be read must not stop the checks of all others
-                log.exception("the addresses of %s cannot be judged", "/".join(filter(None, key)))
+                log.exception("failed to check cluster IPs of %s", "/".join(filter(None, key)))
             finally:
                 self._queue.done(key)
             await asyncio.sleep(0)  # requests must not wait for thousands of keys
@@ -140,7 +140,7 @@ class RepairController:
             try:
                 await self.repair_ports()
             except StatusError as error:
-                log.info("the node ports: %s; trying again", error)
+                log.info("failed to repair node ports: %s; retrying", error)
 
     async def repair_ports(self) -> None:
         """Reconciles the node port bitmap with the Services once. Raises StatusError."""

@@ -21,10 +21,10 @@ from serving.cohorts import AT_ONCE, NEXT_TURN
 COMPRESS_FROM_BYTES = 128 * 1024
 #: From here on compression is moved off the loop's thread.
 COMPRESS_OFFLOAD_BYTES = 1024 * 1024
-#: A response in pieces that is no longer than this is sent as one: the pods of most nodes, for example.
+#: A chunked response up to this size is sent in one write; for example, the pod list of most nodes.
 PIECE_BYTES = 256 * 1024
 MAX_WARNINGS_BYTES = 4096
-#: Clients in Python reject responds with more than a hundred headers.
+#: Python clients reject responses with more than 100 headers.
 MAX_WARNINGS = 80
 Header = tuple[bytes, bytes]
 NO_PAGE = b"404 page not found\n"
@@ -61,11 +61,11 @@ class HttpExchange:
         self.marks: tuple[Header, ...] = ()
         #: Fields that the body sends empty and the object stores as null, with their places.
         self.emptied: Sequence[tuple[Any, Any]] = ()
-        #: Called when the response's head is sent: a watch is not counted as work any more from then on.
+        #: Called when the response headers are sent; a watch then releases its seats.
         self.on_begin: Callable[[], None] | None = None
         #: The connection itself, for code that sends often and checks `is_paused`; None for responses in another form.
         self.sink: Any = scope["extensions"].get("skiff.answer") if "extensions" in scope else None
-        #: Awaited between two steps, it lets other requests take the last one, too; see `serving.cohorts`.
+        #: Awaited between steps, so that concurrent requests run each step together; see `serving.cohorts`.
         self.turn = NEXT_TURN if self.sink is not None and self.sink.cohort else AT_ONCE
 
     def choose(self, watch: bool = False, tables: bool = True, listed: bool = False) -> Representation:
@@ -225,7 +225,7 @@ class HttpExchange:
             if not self.representation.transform:
                 self.warnings.clear()
             self.representation = PLAIN
-        if self.representation is PLAIN:  # rejected before a form was chosen
+        if self.representation is PLAIN:  # rejected before content negotiation
             self.representation = Representation(pretty=self.request_head.wants_pretty)
         extra: list[Header] = []
         if error.retry_after:
@@ -242,7 +242,7 @@ async def _all(pieces: Iterator[bytes]) -> list[bytes]:
 
 
 def as_yaml(data: bytes) -> bytes:
-    import yaml  # few clients ask for it
+    import yaml  # lazy import: few clients request YAML
 
     from apimachinery.schema.yaml_body import Dumper
 

@@ -81,7 +81,7 @@ deprecated: set[tuple[str, str, str, str]] = set()
 def record(exchange: HttpExchange, seconds: float) -> None:
     series, status = exchange.request_head.series, exchange.status
     if series is None:
-        # The counter of such requests; None if a client seems to invent names.
+        # Find or create the series, unless the client may have invented the resource name.
         dry_run = exchange.request_head.query.get("dryRun", "")
         key = (key_of(exchange.request_head), dry_run if dry_run in ("", "All") else "invalid")
         series = _series.get(key)
@@ -133,10 +133,10 @@ def terminated(exchange: HttpExchange, code: int) -> None:
 
 @publish
 def families() -> Iterator[Family]:
-    total = Family("apiserver_request_total", "counter", "Requests by what they asked and got")
-    duration = Family("apiserver_request_duration_seconds", "histogram", "From the request's head to the answer's end")
-    level = Family("apiserver_request_sli_duration_seconds", "histogram", "The same without waiting for others")
-    sizes = Family("apiserver_response_sizes", "histogram", "Bytes of answers to reads")
+    total = Family("apiserver_request_total", "counter", "Requests by verb, resource and response code")
+    duration = Family("apiserver_request_duration_seconds", "histogram", "Response latency in seconds")
+    level = Family("apiserver_request_sli_duration_seconds", "histogram", "Latency excluding webhooks and queues")
+    sizes = Family("apiserver_response_sizes", "histogram", "Response sizes of reads in bytes")
     bodies: dict[tuple[str, str, str], Distribution] = {}
     for (key, dry_run), series in list(_series.items()):
         labels = labelled(LABELS, key)
@@ -160,7 +160,7 @@ def families() -> Iterator[Family]:
     for (key, status), count in list(_terminations.items()):
         ended.add(f'{labelled(LABELS, key)},code="{status}"', count)
     yield ended
-    old = Family("apiserver_requested_deprecated_apis", "gauge", "What was asked for though it is deprecated")
+    old = Family("apiserver_requested_deprecated_apis", "gauge", "Deprecated APIs that have been requested")
     for names in list(deprecated):
         old.add(labelled(("group", "version", "resource", "subresource", "removed_release"), (*names, "")), 1)
     yield old

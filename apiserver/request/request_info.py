@@ -151,7 +151,7 @@ class RequestInfo(Struct):
     name: str = ""
     #: What follows the subresource: the path behind `/proxy/`.
     rest: str = ""
-    #: Whether it is a stream or a connection, which have no time limit.
+    #: Whether it is a long-running request, which has no timeout.
     is_long: bool = False
 
 
@@ -235,7 +235,7 @@ def negotiate(
 ) -> Representation:
     """Picks the response format for an Accept header. Raises StatusError 406 if none is supported.
 
-    `tables` is False for virtual resources (reviews, tokens), which have no columns. `listed` is True on collection
+    `tables` is False for virtual resources (reviews, tokens), which have no columns. `is_collection` marks list
     paths, which also serve watches.
     """
     if not accept:

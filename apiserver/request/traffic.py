@@ -18,12 +18,12 @@ from component_base.clock import Clock
 PATH = "/debug/traffic"
 #: Recording continues for this long after the last poll.
 RECORDING_SECONDS = 10.0
-#: Notes that are kept; older ones are dropped, and their number tells the reader so.
+#: Older records are dropped; the reader can tell from the sequence numbers.
 MAXIMUM_NOTES = 2000
 #: Clients whose watches a response lists; `others` counts those that were left out.
 MAXIMUM_CLIENTS = 300
 
-#: The user's name, and the program as its user agent names it.
+#: The user name, and the product name from the User-Agent.
 Client = tuple[str, str]
 
 
@@ -39,7 +39,7 @@ class TrafficRecorder:
         self._watches: dict[Watcher, tuple[Client, str]] = {}
 
     def asked(self, exchange: HttpExchange, seconds: float) -> None:
-        """Records a completed request. Call it only if `is_on`."""
+        """Records a completed request. Call it only if `is_recording`."""
         target = exchange.target
         if target.verb != "watch" and target.path != PATH:
             self._note(client_of(exchange), target.verb, subject(target), exchange.status, seconds)

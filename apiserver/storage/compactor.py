@@ -33,14 +33,14 @@ async def run_compactor(client: EtcdClient, clock: Clock, interval: float) -> No
         try:
             turn, revision = await compact_once(client, turn, revision)
         except RpcError as error:
-            log.warning("compaction of the store: %s; trying again in %.0f s", error.message, interval)
+            log.warning("etcd compaction failed: %s; retrying in %.0f s", error.message, interval)
         await clock.sleep(interval)
 
 
 async def compact_once(client: EtcdClient, turn: int, revision: int) -> tuple[int, int]:
-    """Compacts up to `revision`, unless another apiserver has won this round. Returns the next `turn` and `revision`.
+    """Compacts up to `revision`, unless another apiserver has won this round.
 
-    `turn` is the expected mod revision of the compaction key.
+    `key_revision` is the expected mod revision of the compaction key. Returns both values for the next round.
     """
     try:
         taken = await client.swap(KEY, str(revision).encode(), turn)
@@ -54,7 +54,7 @@ async def compact_once(client: EtcdClient, turn: int, revision: int) -> tuple[in
         return last.mod_revision if last is not None else 0, await client.revision()
     if revision:
         await client.compact(revision)
-        log.info("compacted the store up to revision %d", revision)
+        log.info("compacted etcd up to revision %d", revision)
     return taken, taken
 
 
@@ -71,16 +71,16 @@ async def make_room(client: EtcdClient) -> None:
             raise
     await client.accept_writes()
     log.warning(
-        "the store was full, so it has dropped its history; if it refuses writes again, delete objects, or start it "
-        "with a larger --quota-backend-bytes"
+        "etcd database space exceeded: compacted all history; if writes fail again, delete objects or restart the "
+        "datastore with a larger --quota-backend-bytes"
     )
 
 
 PATH = "/revisions"
 LEASES = b"/registry/leases/kube-system/"
-#: Others who keep a Lease there may have any clock.
+#: Only these Leases have trustworthy timestamps.
 TRUSTED = (LEASES + b"apiserver-", LEASES + b"kube-controller-manager")
-#: More marks than this are thinned out: a slider has no more places.
+#: Longer timelines are downsampled; a slider cannot show more points.
 MAXIMUM_MARKS = 2000
 
 #: Seconds since 1970, and the newest revision then.
@@ -105,20 +105,20 @@ async def revision_timeline(client: EtcdClient, now: float) -> list[TimedRevisio
                         seen += 1
                         if seen % step == 0 and (mark := _mark(kv.value, kv.mod_revision)):
                             found.append(mark)
-                    if len(found) > 2 * MAXIMUM_MARKS:  # a long history, of which no more than this stays in memory
+                    if len(found) > 2 * MAXIMUM_MARKS:  # downsample to bound memory
                         found, step = found[1::2], 2 * step
                     if changes[-1].mod_revision >= last:
                         break
         except RpcError as error:
             if error.code is not Code.OUT_OF_RANGE:
                 raise
-            raise errors.expired("the store was compacted just now, or not by an apiserver: ask again") from None
+            raise errors.expired("etcd was compacted just now, or not by an apiserver; try again") from None
     step = len(found) // MAXIMUM_MARKS + 1
     return [*found[::step], (now, present.revision)]
 
 
 def _mark(value: bytes, revision: int) -> TimedRevision | None:
-    """None for deleted Leases and for values of somebody else."""
+    """Returns a Lease's renewTime with its revision; None if it is deleted or not a valid Lease."""
     try:
         return timestamps.parse(orjson.loads(value)["spec"]["renewTime"]), revision
     except (ValueError, KeyError, TypeError):

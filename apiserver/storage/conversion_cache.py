@@ -1,8 +1,8 @@
 """The watch cache for one version of a custom resource that uses a conversion webhook.
 
 A cache never blocks, but a webhook takes time, so the reflector's events are queued, converted in order and in batches,
-and then applied. Requests for a specific revision wait for it (`Feed.reached`); others get the last applied revision
-(`at`).
+and then applied. Requests for a specific revision wait for it in the reflector; others get the last applied revision
+(`applied_revision`).
 """
 
 import asyncio
@@ -25,7 +25,7 @@ BATCH = 200
 
 
 class ConvertedCache(ResourceCache):
-    """A watch cache that passes stored values through the asynchronous `convert`, and calls `give_up` if that fails.
+    """A watch cache that passes stored values through the asynchronous `convert`, and calls `discard` if that fails.
 
     A failed cache is discarded: its watches end, and the reflector creates a new one on the next request.
     """
@@ -68,7 +68,7 @@ class ConvertedCache(ResourceCache):
                 else:
                     await self._apply()
                 self._progressed.set()
-        except Exception as error:  # noqa: BLE001 - whatever it was, those who wait must hear of it
+        except Exception as error:  # noqa: BLE001 - any error must reach the waiting requests
             log.warning("objects under %s cannot be converted: %s", self.prefix, error)
             self._failure = error
             self._queue.clear()

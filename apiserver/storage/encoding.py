@@ -77,9 +77,7 @@ def replace_revision(data: bytes, revision: int) -> bytes:
 
 
 class CompressedObject(Struct, gc=False, frozen=True):
-    """An object's JSON, compressed with the similar object `like` as zlib dictionary. `len` is the
-    uncompressed size.
-    """
+    """An object's JSON, compressed with a similar object as zlib dictionary. `len` is the uncompressed size."""
 
     like: bytes
     deflated: bytes
@@ -95,7 +93,7 @@ class CompressedObject(Struct, gc=False, frozen=True):
 
 
 def pack(data: bytes, like: bytes) -> bytes | CompressedObject:
-    """Compresses `data` with `like` as dictionary, or returns it as is unless that halves its size.
+    """Compresses `data` with a zlib `dictionary`, or returns it as is unless that halves its size.
 
     For a pod, compression takes 20 µs and decompression 1 µs.
     """

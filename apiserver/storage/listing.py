@@ -16,7 +16,7 @@ from component_base.rpc import Code, RpcError
 from kubeclient.etcd3 import EtcdClient, prefix_end
 
 EXACT, NOT_OLDER_THAN = "Exact", "NotOlderThan"
-#: Each page goes through the changes since its revision: so many hold up other requests for some milliseconds.
+#: Each page rewinds the changes since its revision; this many block other requests for a few milliseconds.
 MAX_REWIND_REVISIONS = 20_000
 _COMPACTED = "The resourceVersion for the provided list is too old."
 _EXPIRED = (
@@ -48,7 +48,7 @@ def parse_token(text: str) -> ContinueToken:
             return ContinueToken(revision, start)
     except (ValueError, KeyError, TypeError):
         pass
-    raise errors.bad_request("invalid continue token: it is none that a list has given")
+    raise errors.bad_request("invalid continue token: malformed or not issued by this API")
 
 
 class ContinueTokenExpiredError(errors.StatusError):
@@ -71,7 +71,7 @@ class ListQuery(Struct, frozen=True):
     match: str = ""
     #: None matches everything.
     matches: Callable[[CacheEntry], bool] | None = None
-    #: The values of which `matches` demands one, so that an index can find the candidates.
+    #: The values of which `matches` requires one, so that an index can find the candidates.
     hint: IndexHint | None = None
     #: Whether a name identifies a single object. In a list of all namespaces it does not.
     is_of_one: bool = False

@@ -25,13 +25,13 @@ from kubeclient.etcd3 import EtcdClient, KeyValue, RangeResult, prefix_end
 
 log = logging.getLogger(__name__)
 
-#: Objects per page: so many pods stay in the processor's caches, and are read in 0.6 of the time of 250. Pages of very
-#: large stores have more, since etcd counts all further keys for each.
+#: Objects per page: 64 pods fit in the CPU cache and load in 60% of the time that pages of 250 take. Very large
+#: datastores use larger pages, since etcd counts all remaining keys for each.
 PAGE, MAX_PAGES = 64, 500
 #: How long a read waits for the caches to reach etcd's revision; then it fails.
 FRESHNESS_TIMEOUT_SECONDS = 3.0
 RETRY_SECONDS = 1.0
-#: A new apiserver looks at so many of etcd's last revisions: more than a restart writes.
+#: How many recent revisions a new apiserver inspects; more than a restart writes.
 LOOK_BACK = 32
 #: How often resources without changes drop their old changes, and all of them their decoded objects.
 CLEANUP_SECONDS = 30.0
@@ -123,7 +123,7 @@ class Reflector:
 
     def _drop(self, cache: ResourceCache) -> None:
         key = next((key for key, one in self._caches.items() if one is cache), None)
-        if key is None:  # the cache of a newer definition may have its key by now
+        if key is None:  # a newer CRD's cache may have taken its key
             return
         del self._caches[key]
         cache.is_in_step = False
@@ -190,7 +190,7 @@ class Reflector:
                         self._take(changes)
             except RpcError as error:
                 compacted = error.code is Code.OUT_OF_RANGE
-                log.warning("the store's watch ended, reading everything again: %s", error.message)
+                log.warning("etcd watch ended, relisting: %s", error.message)
                 await self._clock.sleep(0.0 if compacted else RETRY_SECONDS)
 
     async def tidy(self) -> None:
@@ -239,12 +239,12 @@ class Reflector:
         for name, cache in known.items():
             if self._caches.get(name) is cache:
                 cache.load(found.pop(name), revision, now, self._changed.get(cache.prefix, self._began))
-            if revision >= self.revision:  # or a list would give a restored store's objects with the later revision
+            if revision >= self.revision:  # otherwise a list could label restored objects with the later revision
                 await asyncio.sleep(0)
         for cache in [one for name, one in self._caches.items() if known.get(name) is not one]:
             self._drop(cache)  # it was made meanwhile, at the earlier revision; the next request makes a new one
         if (before := self.revision) > revision:
-            log.warning("the store went back from revision %d to %d: it was restored or replaced", before, revision)
+            log.warning("etcd went back from revision %d to %d: it was restored or replaced", before, revision)
             self.revision = revision
         self._advance(revision)
 
@@ -291,7 +291,7 @@ class Reflector:
         cache.load(items, revision, self._clock.monotonic(), began)
 
     async def _read(self, prefix: str, take: Callable[[list[KeyValue]], Awaitable[None]], revision: int = 0) -> int:
-        """Passes all keys with the prefix to `take`, in pages of one revision (0: the newest), which it returns."""
+        """Lists a prefix at one revision (0: the latest), calls `on_page` for each page, and returns the revision."""
 
         async def page_from(start: bytes, limit: int) -> RangeResult:
             with self.times.of("list", prefix):
@@ -342,7 +342,7 @@ class Reflector:
                     await cache.progress()
         is_dropped = cache not in self._routes.get(cache.prefix, ())
         if is_dropped and self._changed.get(cache.prefix, self._began) > cache.revision:
-            raise initializing("the definition has just changed")
+            raise initializing("the CustomResourceDefinition has just changed")
 
     async def _brought(self, revision: int) -> None:
         self._sequence += 1
@@ -366,7 +366,7 @@ class Reflector:
         self._askers.append(future)
         if not self._asking:
             self._asking = True
-            spawn(self._ask(), "ask the store's revision")
+            spawn(self._ask(), "fetch etcd's revision")
         revision = await future
         await self.reached(revision, cache)
         return revision

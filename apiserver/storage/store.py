@@ -87,7 +87,7 @@ def store_error(error: RpcError) -> StatusError:
         return StatusError(413, "RequestEntityTooLarge", f"Request is too large: {error.message}")
     if error.code in (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED):
         status = errors.internal(error.message)
-        return StatusError(500, status.reason, f"the store does not answer: {error.message}", status.details)
+        return StatusError(500, status.reason, f"etcd is not responding: {error.message}", status.details)
     return errors.internal(error.message)
 
 
@@ -121,9 +121,9 @@ class EtcdMetrics:
 
         def families() -> Iterator[Family]:
             known = {info.etcd_prefix: (info.group, info.plural) for info in resources()}
-            durations = Family("etcd_request_duration_seconds", "histogram", "How long the store took to answer")
-            total = Family("etcd_requests_total", "counter", "Requests to the store")
-            errors = Family("etcd_request_errors_total", "counter", "Requests that the store refused or did not answer")
+            durations = Family("etcd_request_duration_seconds", "histogram", "etcd request latency in seconds")
+            total = Family("etcd_requests_total", "counter", "Requests to etcd")
+            errors = Family("etcd_request_errors_total", "counter", "Failed etcd requests")
             for (operation, prefix), times in list(self.kept.items()):
                 labels = labelled(_LABELS, (operation, *(known.get(prefix) or ("", prefix.removeprefix(ROOT)))))
                 durations.add_distribution(labels, times)
@@ -131,7 +131,7 @@ class EtcdMetrics:
                 if failures := self.errors.get((operation, prefix)):
                     errors.add(labels, failures)
             yield from (durations, total, errors)
-            events = Family("apiserver_storage_events_received_total", "counter", "Changes that the store has told of")
+            events = Family("apiserver_storage_events_received_total", "counter", "Watch events received from etcd")
             for prefix, count in list(self.received.items()):
                 if about := known.get(prefix.rstrip("/")):
                     events.add(labelled(_LABELS[1:], about), count)

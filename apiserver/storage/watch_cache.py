@@ -22,18 +22,17 @@ from kubeclient.etcd3 import KeyValue
 
 log = logging.getLogger(__name__)
 
-#: Changes are kept so that watches can begin in the past: those of the last SECONDS, at most MAXIMUM. The last MINIMUM
-#: stay even if they are older, so that clients of quiet resources can continue their watches, unless these changes take
-#: more than BYTES, or a quarter of it after five minutes.
+#: The watch history holds the changes of the last WINDOW_SECONDS, at most WINDOW_MAXIMUM. The last WINDOW_MINIMUM stay
+#: longer, so that watches of quiet resources can resume, unless they exceed WINDOW_BYTES, or OLD_BYTES after
+#: OLD_SECONDS.
 WINDOW_MINIMUM = 100
 WINDOW_MAXIMUM = 100_000
 WINDOW_SECONDS = 75.0
 WINDOW_BYTES = 256 * 1024
 OLD_SECONDS = 300.0
 OLD_BYTES = WINDOW_BYTES // 4
-#: Above PACK_ABOVE objects, unchanging entries are compressed, since every worker caches all of them. Up to
-#: PACKED_TOGETHER neighbours share a compression dictionary. zlib's window is 32 KB, so larger objects would not
-#: benefit.
+#: Above COMPRESS_ABOVE objects, unchanging entries are compressed, since every worker caches all of them. Up to
+#: COMPRESSION_GROUP_SIZE neighbours share a dictionary. zlib's window is 32 KB, so larger objects would not benefit.
 PACK_ABOVE, PACKED_TOGETHER, PACKED_BYTES = 20_000, 32, 30_000
 
 #: The error for a custom resource stored in a version that its CRD no longer has. It affects only that resource.
@@ -110,7 +109,7 @@ class CacheEntry(Struct, gc=False, eq=False):
         return encoding.decode(self.data)
 
     def part(self, shown: Projection) -> bytes:
-        """Returns the JSON of the projection `shown`. Cached, since all nodes request it, so `shown` must not vary."""
+        """Returns the JSON of a projection. It is cached, since all nodes request it, so `projection` must not vary."""
         self._part = self._part or encoding.with_revision(encoding.for_storage(shown(self.peek())), self.revision)
         return self._part
 
@@ -149,8 +148,8 @@ Item = tuple[str, bytes, int, int]
 Listener = Callable[[Change], None]
 #: ("label" or "field", its name, values, …): a selector demands one of these different values. A field has only one.
 IndexHint = tuple[str, ...]
-#: A resource with so many indexes gets none for a further label; selectors on it are checked against every entry.
-#: Fields always get one: a kind has few of them, and every kubelet asks by one.
+#: At this many indexes, additional labels are not indexed and their selectors scan all entries. Fields are always
+#: indexed: a kind has few, and every kubelet selects by one.
 MAX_INDEXES = 16
 
 
@@ -215,7 +214,7 @@ class ResourceCache:
         #: Whether it has each change as soon as the reflector has.
         self.is_in_step = True
         self._loaded_at = 0
-        #: `pack` has tried all entries up to the first revision, and will next try those up to the second.
+        #: `compress_idle` has tried all entries up to the first revision, and will next try those up to the second.
         self._packing = 0, 0
         self._listeners: list[Listener] = []
         self._pending: list[tuple[str, bytes | None, int, int, float]] = []
@@ -259,7 +258,7 @@ class ResourceCache:
     def read(self, page: Iterable[Item]) -> Sequence[Item | CacheEntry]:
         """Decodes one page of a list from etcd into entries for `load`. Other tasks can run between pages."""
         entries = (entry for item in page if (entry := self._entry(*item)) is not None)
-        # The revision alone does not tell: a store that was set back gives it out again.
+        # Compare the data, not only the revision: a restored etcd reuses revisions.
         return [known if (known := self.entries.get(one.key, one)).data == one.data else one for one in entries]
 
     def begin_relist(self) -> None:
@@ -270,7 +269,7 @@ class ResourceCache:
     def load(self, items: Iterable[Item | CacheEntry], revision: int, now: float, began: int = 0) -> None:
         """Replaces the whole collection by its state at `revision`. Listeners get the differences.
 
-        `began`, if known, is the revision after which nothing has changed up to `revision`.
+        `start_revision`, if known, is the revision after which nothing has changed up to `revision`.
         """
         old, self.entries = self.entries, SortedDict()
         entries = (item if isinstance(item, CacheEntry) else self._entry(*item) for item in items)
@@ -357,7 +356,7 @@ class ResourceCache:
                 log.error("unable to transform key %s%s: %s", self.prefix, key, reason)
                 return None
             return self.made(key, prepared, revision, lease, stale=prepared is not value)
-        except Exception as error:  # noqa: BLE001 - there is no end to what it may be
+        except Exception as error:  # noqa: BLE001 - stored data can fail to decode in any way
             reason = self._found_unreadable[key] = f"{UNDECODABLE}{error!r}"
             log.error("unable to transform key %s%s: %s", self.prefix, key, reason)
             return None
@@ -455,7 +454,7 @@ class ResourceCache:
         return map(self.entries.__getitem__, keys)
 
     def count(self, namespace: str, after: str = "") -> int:
-        """Returns the number of entries that `within` would yield, without iterating over them."""
+        """Returns the number of entries that `iter_entries` would yield, without iterating over them."""
         end = self.entries.bisect_left(f"{namespace}0") if namespace else len(self.entries)
         return int(end - self.entries.bisect_right(after or (namespace and f"{namespace}/")))
 
@@ -464,7 +463,7 @@ class ResourceCache:
         found: list[CacheEntry] | None = self.memo.get(("whole", namespace))
         if found is None:
             found = list(self.within(namespace))
-            if found:  # clients may ask for any name, and a deleted namespace was asked for all its kinds
+            if found:  # do not memoize empty results: clients can name any namespace
                 self.memo["whole", namespace] = found
         return found
 
@@ -478,11 +477,11 @@ class ResourceCache:
         return found
 
     def hinted(self, namespace: str, after: str, hint: IndexHint) -> Iterator[CacheEntry]:
-        """Iterates like `within`, but narrowed by a label or field index to the values in `hint`."""
+        """Iterates like `iter_entries`, but narrowed by a label or field index to the values in `hint`."""
         kind, name, values = hint[0], hint[1], set(hint[2:])
         if kind == "field" and name == "metadata.name":
             if not namespace and "/" in next(iter(self.entries), "/"):
-                # Hardly anybody asks so, and an index of names would be as large as the list.
+                # Such requests are rare, and an index of names would be as large as the list.
                 return (one for one in self.within("", after) if one.name in values)
             one = self.get(namespace, hint[2])
             return iter([one] if one is not None and one.key > after else [])
@@ -491,7 +490,7 @@ class ResourceCache:
             return self.within(namespace, after)
         prefix, found = f"{namespace}/" if namespace else "", list(map(self.lookup(kind, name).keys, values))
         if 4 * sum(map(len, found)) > self.count(namespace, after):  # such as `app=web` in each of many namespaces
-            entries = self.within(namespace, after)  # some kinds decode their fields at each look
+            entries = self.within(namespace, after)  # some kinds decode their fields on each access
             return (e for e in entries if (e.key in found[0] if kind == "field" else e.labels.get(name) in values))
         keys = [key for some in found for key in some if key.startswith(prefix) and key > after]
         return map(self.entries.__getitem__, sorted(keys))

@@ -53,17 +53,17 @@ class Watcher:
         self._pending: list[bytes] = []
         self._bytes = 0
         self._heard = 0
-        #: Whether the timer will call `speak`.
+        #: Whether the timer will call `flush`.
         self._is_called = False
         self._waiting: asyncio.Future[None] | None = None
         self.closed = False
-        #: The revision up to which it has got all events, if the server has closed it in good order.
+        #: The revision up to which it has received all events, if the server closed it gracefully.
         self.complete = 0
         #: All watches that get the same events.
         self.group: Sized = ()
         #: Whether no event has been rendered for this watch yet.
         self.first = True
-        #: Called for each event while somebody looks at the traffic.
+        #: Called for each event while traffic is being recorded.
         self.on_event: Callable[[], None] | None = None
 
     def push(self, data: bytes) -> None:
@@ -95,8 +95,8 @@ class Watcher:
         else:
             try:
                 sink.stream(self.take())
-            except Exception:  # the other watches of this turn must still get their events
-                log.exception("a watch ends, as its events cannot be sent")
+            except Exception:  # the other watches in this batch must still get their events
+                log.exception("closing watch: failed to send events")
                 self.close()
             self.rest()
 
@@ -119,7 +119,7 @@ class Watcher:
         return pending[0] if len(pending) == 1 else b"".join(pending)
 
     async def wait(self, seconds: float) -> bool:
-        """Waits up to `seconds`. Returns True if events are pending or the watch is closed, False on timeout."""
+        """Waits up to `timeout`. Returns True if events are pending or the watch is closed, False on timeout."""
         if self.closed or (self._pending and self._pace.silent_until <= self._beat.now()):
             return True
         loop = asyncio.get_running_loop()
@@ -138,7 +138,7 @@ class Watcher:
 class WatchGroup:
     """The watches of one resource that share selectors and format. They receive changes after revision `after`.
 
-    With `shown`, a MODIFIED event is sent only if that projection of the object changed.
+    With `projection`, a MODIFIED event is sent only if that projection of the object changed.
     """
 
     def __init__(
@@ -169,7 +169,7 @@ class WatchGroup:
                     rendered[first] = self._render(kind, entry, first)
                 watcher.push(rendered[first])
             except Exception:  # the reflector, which calls this, serves all other clients
-                log.exception("a watch ends, as %s cannot be shown to it", entry.key)
+                log.exception("closing watch: failed to encode %s", entry.key)
                 watcher.close()
 
     def _seen(self, change: Change) -> tuple[str, CacheEntry]:
@@ -220,8 +220,8 @@ class WatchHub:
     ) -> WatchGroup:
         """Adds a watch to the group with the key `view`, which `make` creates if needed, and returns the group.
 
-        `hint` covers all matching entries, and `only` is their namespace ("" for any). Do not await between reading the
-        cache (`since`, `within`) and this call, or events are lost.
+        `hint` covers all matching entries, and `namespace` is theirs ("" for any). Do not await between reading the
+        cache and this call, or events are lost.
         """
         if view not in self._groups:
             hint = hint or (("field", "metadata.namespace", only) if only else ())
@@ -276,7 +276,7 @@ class WatchHub:
             self._stop = None
 
     def close(self, complete: int = 0) -> None:
-        """Ends all watches. Without the revision up to which they are `complete`, clients may have to list again."""
+        """Closes all watches. Without a `final_revision` to resume from, clients may have to relist."""
         self._silence()
         for group, *_ in self._groups.values():
             for watcher in group.watchers:
@@ -304,8 +304,8 @@ COOLDOWN_FRAMES = 3
 #: The event loop's timers have whole milliseconds and may fire this early; that still counts as the tick they were set
 #: for.
 EARLY_SECONDS = 0.001
-#: Watches of larger groups, such as all nodes' proxies, take turns: so many are written to between pauses of a tick.
-#: Otherwise writes would grow with nodes times changes, and each step of a request would wait for thousands of them.
+#: Larger groups, such as all kube-proxies, are flushed in batches of this size, one per tick. Otherwise writes would
+#: grow with nodes times changes, and each step of a request would wait for thousands of them.
 FANOUT_BATCH = 64
 
 
@@ -323,7 +323,7 @@ class FlushThrottle:
         self._loaded = 0
 
     def spoke(self, now: float, heard: int) -> None:
-        """Records a flush and computes the earliest time of the next. `heard` is the watch's total event count."""
+        """Records a flush and computes the earliest time of the next. `event_count` is the watch's total."""
         tick = int((now + EARLY_SECONDS) / TICK_SECONDS)
         frame = tick // FRAME_TICKS
         if frame != self._frame:

@@ -22,9 +22,9 @@ from component_base.rng import Rng
 
 def declare(flags: FlagSet) -> None:
     flags.string("service-account-signing-key-file", "", "PEM private key that signs ServiceAccount tokens")
-    flags.duration("service-account-max-token-expiration", 0, "longest life of a token; 0: no limit")
+    flags.duration("service-account-max-token-expiration", 0, "maximum token lifetime; 0 means no limit")
     flags.boolean("service-account-extend-token-expiration", True, "tokens that pods mount stay valid for a year")
-    flags.string("service-account-jwks-uri", "", "where others find our keys; by default this apiserver's address")
+    flags.string("service-account-jwks-uri", "", "JWKS URI in OIDC discovery; defaults to this apiserver's address")
 
 
 class TokenEndpoints(Struct, frozen=True):

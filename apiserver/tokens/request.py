@@ -27,7 +27,7 @@ _OPTIONS = ("dryRun", "fieldManager", "fieldValidation")
 
 
 class Issuer(Struct, frozen=True):
-    """The signing key's issuer, the default audiences and the allowed lifetimes; `maximum` 0 means none."""
+    """The settings for issuing tokens. `max_expiration` is in seconds; 0 means no limit."""
 
     name: str
     key: jwt.PrivateKey
@@ -95,7 +95,7 @@ class TokenRequests:
         private["serviceaccount"] = reference(account)
         ours = set(spec["audiences"]) <= set(self._issuer.audiences)
         if self._issuer.extend and "pod" in bound and seconds == INJECTED_SECONDS and ours:
-            # By then its owner should have read a newer one; later uses are reported.
+            # The client should have reloaded the token by `warnafter`; later uses are reported.
             private["warnafter"], seconds = now + seconds, EXTENDED_SECONDS
         claims = {
             "aud": list(spec["audiences"]),
@@ -110,7 +110,7 @@ class TokenRequests:
         return jwt.sign(claims, self._issuer.key)
 
     async def _bound(self, call: SubresourceRequest, wanted: Obj | None) -> dict[str, Obj]:
-        """By kind, the object whose deletion ends the token; also a pod's node, as information that is not checked."""
+        """Returns, by kind, the object whose deletion invalidates the token, and for a pod its node (informational)."""
         if wanted is None:
             return {}
         api_version, kind, name = (wanted.get(key) or "" for key in ("apiVersion", "kind", "name"))

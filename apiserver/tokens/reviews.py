@@ -136,7 +136,7 @@ def _label_selector(selector: Mapping[str, Any]) -> str:
 
 
 def _review(kind: str, group: str, body: Obj, **parts: Obj) -> Obj:
-    """`parts` may have other metadata than the request."""
+    """Builds a review response. `parts` are its top-level fields and may override the metadata."""
     api_version, metadata = body.get("apiVersion") or f"{group}/v1", dict(body.get("metadata") or {})
     return {"kind": kind, "apiVersion": api_version, "metadata": metadata, **parts}
 

@@ -73,5 +73,5 @@ def bound(pod: Obj, binding: Obj, now: str) -> Obj:
         if extra := binding["metadata"].get(field):
             metadata[field] = {**(metadata.get(field) or {}), **extra}
     put_condition(pod, {"type": "PodScheduled", "status": "True", "lastProbeTime": None}, now)
-    pod["status"].pop("nominatedNodeName", None)  # it has served, and would mislead others
+    pod["status"].pop("nominatedNodeName", None)  # obsolete once the pod is bound
     return pod

@@ -16,7 +16,7 @@ from apiserver.verbs.render import virtual
 from component_base.late_httpx import httpx
 from component_base.size_limits import TooLarge, limited_client
 
-#: Returns "" for a healthy service, otherwise what is wrong.
+#: Returns "" for a healthy component, otherwise an error message.
 Probe = Callable[[], Awaitable[str]]
 PROBE_SECONDS = 5.0
 MAX_RESPONSE_BYTES = 64 * 1024

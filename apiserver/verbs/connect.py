@@ -46,12 +46,12 @@ async def create_virtual_resource(core: HandlerContext, exchange: HttpExchange, 
     if known := info.subresource(subresource):
         kind = decode.as_resource(core.catalog, known.api_version, known.kind)
     body = await decode.read_object(exchange, kind)
-    if not subresource:  # the uid of a token's request says for which account it is
+    if not subresource:  # a TokenRequest's UID identifies its ServiceAccount
         for field in SYSTEM_FIELDS:
             body["metadata"].pop(field, None)
     decode.match_url_names(exchange, info, body)
     write_strategy.apply_defaults(kind, body)
-    if not subresource:  # those of tokens pass it with their account
+    if not subresource:  # the TokenRequest handler runs admission itself
         request = admission_request(Operation.CREATE, info, "", body, None, write)
         await core.writer.admission.mutate(request)
         await core.writer.admission.validate(request)

@@ -99,7 +99,7 @@ async def delete_collection(core: HandlerContext, exchange: HttpExchange, info: 
             try:
                 with errors.tolerate(404):
                     await core.writer.delete(info, entry.namespace, entry.name, options, write)
-            except Exception as error:  # noqa: BLE001 - the first is raised once all other objects have had their turn
+            except Exception as error:  # noqa: BLE001 - the first error is raised after all objects were tried
                 failures[1:] = [error]
             await asyncio.sleep(0)  # rejections and dry runs may never wait
 

@@ -144,7 +144,7 @@ async def custom(core: HandlerContext, exchange: HttpExchange, info: ResourceInf
     if definition.deprecation:
         exchange.warnings.append(definition.deprecation)
         deprecated.add((target.group, target.version, target.resource, target.subresource))
-    # A webhook may fail or hang for some object; requests for a single one or a namespace can do with etcd.
+    # Conversion may fail or hang for one object, so requests for a single object or namespace can use etcd instead.
     needs_cache = ("watch",) if target.namespace else ("watch", "list", "deletecollection")
     if definition.convert is None or target.verb in needs_cache:
         await core.feed.prepared(info)

@@ -54,7 +54,7 @@ async def remove(
 ) -> None:
     """Deletes a pod if its PodDisruptionBudget allows it.
 
-    Raises StatusError in upstream's order: 429 if the budget forbids it, then 409 if the preconditions in `given` fail.
+    Raises StatusError in upstream's order: 429 if the budget forbids it, then 409 if the preconditions fail.
     A pod that is exempt because of its state must still be in that state: once Ready, it counts against its budget.
     """
     for tries_left in reversed(range(_TRIES)):

@@ -136,7 +136,7 @@ async def require_permission(core: HandlerContext, exchange: HttpExchange, verb:
 
 
 def field_validation(exchange: HttpExchange) -> str:
-    """Returns the request's fieldValidation mode: Ignore, Warn or Strict. `write_of` rejects other values."""
+    """Returns the request's fieldValidation mode: Ignore, Warn or Strict. `write_context` rejects other values."""
     return exchange.query.get("fieldValidation", "") or "Warn"
 
 
@@ -186,7 +186,7 @@ def selection(exchange: HttpExchange, info: ResourceInfo, indexer: Indexer) -> S
 
 
 def _hint(labels: Selector, wanted: list[tuple[str, bool, str]]) -> IndexHint | None:
-    # Nearly all pods run, so the labels by which each autoscaler asks for its running ones tell more.
+    # Nearly all pods are Running, so that term is less selective than the labels that autoscalers combine with it.
     exact = [(name, value) for name, equal, value in wanted if equal and (name, value) != ("status.phase", "Running")]
     if exact:  # names and uids select fewer objects than kinds and phases do
         name, value = min(exact, key=lambda one: not one[0].lower().endswith(("name", "uid")))

@@ -119,7 +119,7 @@ def parse_patch(media: str, data: bytes, info: Any) -> ParsedPatch:
 
 
 def check(info: ResourceInfo, made: Obj, name: str, warnings: list[str], mode: str) -> None:
-    """Raises StatusError 400 or 422 unless the patched object `made`, called `name`, is still of `info`'s kind.
+    """Raises StatusError 400 or 422 unless the patched object is still of `info`'s kind.
 
     For a built-in kind, missing fields are filled in. `mode` is the request's fieldValidation.
     """

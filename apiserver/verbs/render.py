@@ -94,7 +94,7 @@ class Renderer:
         return _as_stored(opening, page.entries, end, self._info.custom is not None), size
 
     def _joined(self, entries: list[CacheEntry]) -> bytes:
-        """As upstream, items of built-in kinds do not repeat what the list's own kind says."""
+        """Renders comma-separated list items. As in upstream, built-in items omit kind and apiVersion."""
         items = map(self.native, entries)
         return b",".join(items if self._info.custom is not None else map(encoding.untyped, items))
 
@@ -205,7 +205,7 @@ def batches(
 
 
 def _as_stored(opening: bytes, entries: list[CacheEntry], end: bytes, is_typed: bool) -> Iterator[bytes]:
-    """Joins larger batches, since nothing is decoded; each byte is copied once. See `_joined` for `is_typed`."""
+    """Joins larger batches, since nothing is decoded; each byte is copied once. See `_join_items` for `is_typed`."""
     for batch in batches(entries, STORED_BATCH_BYTES):
         members = [memoryview(data := one.data)[1 if is_typed else data.index(b'"metadata"') :] for one in batch]
         members[0] = memoryview((opening if batch[0] is entries[0] else b",") + b"{" + members[0])

@@ -79,7 +79,10 @@ async def _write(
     wanted: Any,
     is_applied: bool = False,
 ) -> None:
-    """`wanted`: present Scale -> new one. Who owns the number is decided for the Scale, then copied to the object."""
+    """Updates an object through its Scale. `transform` maps the current Scale to the new one.
+
+    Ownership of `replicas` is computed on the Scale, then copied to the object.
+    """
     target, record = exchange.target, managed_fields.recorder(exchange, core.clock)
 
     async def change(old: Obj) -> Obj:

@@ -20,7 +20,7 @@ from apiserver.websocket_response import WebSocketResponse, frames, is_websocket
 from component_base.tasks import spawn
 
 BOOKMARK_SECONDS = 60.0
-#: The event loop's timers count whole milliseconds and may end early by one: that is in time, not another turn.
+#: Event-loop timers have millisecond resolution and may fire early; that still counts as on time.
 TIMER_SLACK = 0.002
 #: Bookmarks also come shortly before the watch ends by its timeout, so that the client can go on from there.
 BEFORE_END_SECONDS = 2.0
@@ -43,7 +43,7 @@ async def watch(core: HandlerContext, exchange: HttpExchange, info: ResourceInfo
     known = bool(shape.transform) or protobuf.knows(info.group, info.version, info.kind)
     if shape.media_type == PROTOBUF and not known:
         raise errors.not_acceptable((JSON,))
-    # A negative one ends the watch at once.
+    # A negative timeout ends the watch immediately.
     timeout = max(0.0, float(options.timeout or core.min_request_timeout * (1.0 + core.rng.random())))
     media_type = protobuf.WATCH_MEDIA_TYPE if shape.media_type == PROTOBUF else shape.media_type
     packed = GzipStream() if options.initial and options.bookmarks and exchange.takes_gzip else None
@@ -112,8 +112,8 @@ async def changes_since(
         except errors.StatusError:
             if initial:
                 raise
-    if core.feed.cache(info) is not cache:  # the cache belongs to an older definition, and no more events reach it
-        raise errors.expired(f"the definition of {info.group_resource} has just changed: list again")
+    if core.feed.cache(info) is not cache:  # the CRD has changed, so this cache gets no more events
+        raise errors.expired(f"the CRD of {info.group_resource} has just changed: list again")
     if initial or not revision:
         return []
     changes = cache.since(revision)
@@ -153,7 +153,7 @@ class WatchStream:
                 await self._send(self._bookmark(initial_at, initial_end=True))
             await self._follow()
         except errors.StatusError:
-            pass  # as upstream, a watch ends without a word at an event that cannot have the requested form
+            pass  # as in upstream, a watch ends silently if an event cannot be encoded as requested
         finally:
             listening.cancel()
         await exchange.send({"type": "http.response.body", "body": b"" if self.packed is None else self.packed.end()})
@@ -181,7 +181,7 @@ class WatchStream:
     async def _follow(self) -> None:
         watcher, clock = self.watcher, self.core.clock
         marked = clock.monotonic()
-        final = self.end - marked <= BEFORE_END_SECONDS  # as upstream, so short a watch gets none
+        final = self.end - marked <= BEFORE_END_SECONDS  # as in upstream, no final bookmark for so short a watch
         while True:
             now = clock.monotonic()
             until = min(self.end, marked + BOOKMARK_SECONDS) if self.bookmarks else self.end
@@ -193,7 +193,7 @@ class WatchStream:
             if data := watcher.take():
                 await self._send(data)
                 watcher.rest()
-                woken, data = True, b""  # the next turn may be an hour away
+                woken, data = True, b""  # free the buffer: the next event may be an hour away
             if watcher.closed:
                 if self.bookmarks and watcher.complete > self.after:  # events may have come while others were sent
                     await self._send(watcher.take() + self._bookmark(watcher.complete))

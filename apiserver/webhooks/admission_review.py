@@ -50,7 +50,7 @@ def review_of(request: AdmissionRequest, invocation: Invocation, obj: Obj | None
 
 
 def attributes(request: AdmissionRequest, seen: ResourceInfo) -> Obj:
-    """The fields that describe the request, with empty uid and objects; the webhook gets the version `seen`."""
+    """Returns the AdmissionRequest fields, with empty uid and objects. `resource` is the webhook's version."""
     requested_info = request.requested or request.info
     body: Obj = {"uid": "", "kind": _kind(request, seen), "resource": _resource(seen)}
     body["requestKind"], body["requestResource"] = _kind(request, requested_info), _resource(requested_info)

@@ -96,7 +96,7 @@ class WebhookClient:
         limit: int = MAX_RESPONSE_BYTES,
         callers: WebhookCredentials | None = None,
     ) -> Obj:
-        """POSTs `body` to a webhook and returns the JSON response. `callers` supplies client credentials, if any.
+        """POSTs `body` to a webhook and returns the JSON response. `credentials` authenticate the apiserver.
 
         `timeout`, in seconds, limits the whole call and is sent in the query. Raises WebhookError for a connection or
         TLS failure, a timeout, a non-2xx status, or a body that is not a JSON object.
@@ -117,7 +117,7 @@ class WebhookClient:
                 for _ in range(MAX_ATTEMPTS):
                     status, data, location, pause = await _post(connections, url, headers, orjson.dumps(body), limit)
                     if status in (307, 308) and _server(moved := urljoin(url, location)) == _server(url):
-                        url = moved  # FastAPI and Flask ask for the slash at the end that the cleaning has removed
+                        url = moved  # FastAPI and Flask redirect to the trailing slash that was removed
                     elif (status == 429 or status >= 500) and pause.isdecimal():
                         await asyncio.sleep(min(float(pause), timeout))
                     else:
@@ -135,7 +135,7 @@ class WebhookClient:
             error_body = data[:2048].decode("utf-8", "replace") if found is None else found
             raise WebhookError(errors.from_body(status, error_body).message)
         if found is None:
-            raise WebhookError("the answer is not a JSON object")
+            raise WebhookError("the response is not a JSON object")
         return found
 
     async def close(self) -> None:

@@ -35,7 +35,7 @@ class WebhookCredentials:
         except (KubeConfigError, OSError, yaml.YAMLError) as error:
             raise ValueError(f"kubeConfigFile: {file}: {error}") from None
         except (LookupError, TypeError, AttributeError):
-            raise ValueError(f"kubeConfigFile: {file}: it is no kubeconfig with users") from None
+            raise ValueError(f"kubeConfigFile: {file}: not a kubeconfig with users") from None
         self._known = {name: (config, TokenSource(config)) for name, config in configs.items()}
 
     def find(self, host: str, port: int) -> tuple[KubeConfig, str]:
@@ -44,7 +44,7 @@ class WebhookCredentials:
         return config, source.token(self._clock.monotonic()) or ""
 
 
-_KNOWN = ("token", "tokenFile", *(f"client-{kind}{end}" for kind in ("certificate", "key") for end in ("", "-data")))
+_KNOWN = ("token", "tokenFile", "client-certificate", "client-certificate-data", "client-key", "client-key-data")
 #: In place of the webhook, whose address is known only when it is called.
 _ANY = {"server": "https://webhook"}
 

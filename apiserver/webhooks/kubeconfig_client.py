@@ -24,7 +24,7 @@ from serving.config_file import without_nulls
 T = TypeVar("T")
 TIMEOUT_SECONDS = 10.0
 MAX_RESPONSE_BYTES = 1024 * 1024
-#: As in upstream: the first pause is half a second, each further one half as long again.
+#: Upstream's exponential backoff.
 TRIES, INITIAL_BACKOFF_SECONDS, BACKOFF_FACTOR = 5, 0.5, 1.5
 
 
@@ -42,7 +42,7 @@ class KubeconfigWebhook:
         self._clock = clock
         url = httpx.URL(self.config.server)
         auth = (url.username, url.password) if url.userinfo else None
-        self.url = url.copy_with(userinfo=b"")  # messages name it
+        self.url = url.copy_with(userinfo=b"")  # without credentials, since it appears in messages
         self._client = limited_client(
             MAX_RESPONSE_BYTES, auth=auth, verify=context, timeout=timeout, trust_env=False, follow_redirects=False
         )
@@ -69,9 +69,7 @@ class ReviewClient:
     def __init__(
         self, path: str, clock: Clock, seconds: float = 0.0, first_pause: float = INITIAL_BACKOFF_SECONDS
     ) -> None:
-        """`seconds` is the timeout of each call, also sent to the server. Raises ValueError for an invalid
-        kubeconfig.
-        """
+        """`timeout`, in seconds, limits each call and is sent to the server. Raises ValueError for a bad kubeconfig."""
         self._server = KubeconfigWebhook(path, clock)
         self._clock = clock
         self._seconds = seconds or TIMEOUT_SECONDS
@@ -80,7 +78,7 @@ class ReviewClient:
         self.close = self._server.close
 
     async def ask(self, review: Obj, shape: type[T]) -> T:
-        """Sends a review, with retries, and returns the response's `status` decoded as `shape`.
+        """Sends a review, with retries, and returns the response's `status` decoded as `status_type`.
 
         Raises WebhookError, also on a type mismatch, such as the string "false" for a boolean.
         """
@@ -107,9 +105,9 @@ class ReviewClient:
             raise _TransientError(errors.from_body(response.status_code, response.text[:1024]).message)
         found = json_object(response.content)
         if not 200 <= response.status_code < 300 or found is None:
-            raise WebhookError(f"{response.url} answers with {response.status_code} and no review")
+            raise WebhookError(f"{response.url} returned HTTP {response.status_code} and no review")
         if any(found.get(name, review[name]) != review[name] for name in ("apiVersion", "kind")):
-            raise WebhookError(f"{response.url} answers with {found.get('kind')} in {found.get('apiVersion')}")
+            raise WebhookError(f"{response.url} returned {found.get('kind')} in {found.get('apiVersion')}")
         try:
             return msgspec.convert(without_nulls(found).get("status", {}), shape)
         except msgspec.ValidationError as error:

@@ -7,7 +7,7 @@ from compare.exchange import ComparedRequest
 
 @dataclass(frozen=True)
 class Case:
-    """`kind` is what the report counts by."""
+    """A sequence of requests; the report counts differences by `kind`."""
 
     kind: str
     steps: list[ComparedRequest]

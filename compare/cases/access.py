@@ -1,4 +1,4 @@
-"""The rights of the identities that every cluster has, as SubjectAccessReviews."""
+"""Compares the permissions of built-in identities, through SubjectAccessReviews."""
 
 import itertools
 import random
@@ -54,7 +54,7 @@ def _identities() -> tuple[tuple[str, tuple[str, ...]], ...]:
 
 
 def make(rng: random.Random, number: int) -> Case:
-    """The next questions of all; after some 3000 cases every one has been asked."""
+    """Returns the next batch of access reviews; about 3000 cases cover all of them."""
     questions, first = _questions(), number * REVIEWS_IN_A_CASE
     steps = []
     for index in range(first, first + REVIEWS_IN_A_CASE - 1):

@@ -1,4 +1,4 @@
-"""Custom kinds: their definitions, as written and with changes, then objects of them through every verb."""
+"""CRDs, valid and mutated, and then their custom resources through every verb."""
 
 import copy
 import random

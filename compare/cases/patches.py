@@ -43,14 +43,14 @@ def patch(rng: random.Random, info: ResourceInfo, obj: dict[str, Any], path: str
         applied = _without(rng, bodies.changed(rng, info, obj) if rng.random() < 0.6 else obj)
         query += ("&" if query else "?") + f"fieldManager={rng.choice('abc')}"
         query += f"&force={rng.choice(('true', 'false'))}" if rng.random() < 0.4 else ""
-        # Upstream refuses CBOR by default, so the body's content does not matter.
+        # Upstream rejects CBOR by default, so the body's content does not matter.
         return ComparedRequest("PATCH", path + query, b"\xa0" if media == APPLY_CBOR else applied, media)
     change = _part(rng, obj, bodies.schema(info), media == STRATEGIC)
     return ComparedRequest("PATCH", path + query, change, media)
 
 
 def _part(rng: random.Random, here: Any, node: SchemaNode, strategic: bool) -> Any:
-    """A patch that changes one place, with the way to it; items of lists are named by their merge key."""
+    """Returns a patch that changes one nested field; list items are identified by their merge key."""
     if not isinstance(node, ObjectNode) or not isinstance(here, dict) or not node.fields:
         return bodies.value(rng, node)
     if strategic and rng.random() < 0.05:
@@ -89,7 +89,7 @@ def _without(rng: random.Random, obj: dict[str, Any]) -> dict[str, Any]:
 
 
 def _operation(rng: random.Random, obj: Any) -> Any:
-    """One step of a JSON patch, at a place that the object has or nearly has."""
+    """Returns a JSON patch operation whose path exists in the object, or nearly does."""
     place, here = "", obj
     for _ in range(rng.randint(1, 6)):
         if isinstance(here, dict) and here:

@@ -1,6 +1,7 @@
-"""One object that several clients change by turns, in each version of its kind. Some apply, take fields from each other
-and give them up, others write with old and new revisions; status and spec, finalizers, deletions that wait. At the end,
-a watch tells it all.
+"""Several clients write one object in turn, in each version of its kind.
+
+Covers apply with changes of ownership, updates with stale and current resourceVersions, status, finalizers and pending
+deletions. A final watch compares the whole history.
 """
 
 import copy
@@ -78,7 +79,7 @@ def _step(rng: random.Random, info: ResourceInfo, name: str, draft: Any) -> Comp
 
 
 def _part(rng: random.Random, here: Any, node: Any) -> Any:
-    """What one applier wants: some fields, with the keys that name the items of lists."""
+    """Returns a random subset of the fields that keeps the keys of list items."""
     if isinstance(node, ListNode) and isinstance(here, list):
         return [_part(rng, item, node.element) for item in here if rng.random() < 0.8]
     if not isinstance(node, ObjectNode) or not isinstance(here, dict):

@@ -1,4 +1,4 @@
-"""Every verb and type of patch of one kind, each in five different requests, of which two or more are mistakes."""
+"""Every verb and type of patch of one kind, each in five different requests, of which two or more are invalid."""
 
 import random
 from urllib.parse import urlencode
@@ -16,7 +16,7 @@ from kubeclient.rest import APPLY, JSON_PATCH, MERGE, STRATEGIC
 KINDS = tuple(info for info in SERVED if {"create", "list"} & {*info.verbs})
 _BROKEN_DELETIONS = ({"propagationPolicy": "Never"}, {"dryRun": ["Some"]}, {"preconditions": {"uid": "other"}})
 _MERGES = {"metadata": {"annotations": {"example.org/n": "1"}}}
-#: Options of a list that are refused, whatever objects there are.
+#: Options of a list that are rejected, whatever objects there are.
 _WRONG_READS = (
     {"labelSelector": "a in (b"}, {"fieldSelector": "nothing=here"}, {"limit": "x"}, {"resourceVersion": "x"},
     {"resourceVersionMatch": "Exact"}, {"continue": "x"}, {"resourceVersionMatch": "Never", "resourceVersion": "1"},
@@ -80,7 +80,7 @@ def _reads(rng: random.Random, info: ResourceInfo, number: int) -> list[Compared
 
 
 def _watches(rng: random.Random, info: ResourceInfo, name: str, number: int) -> list[ComparedRequest]:
-    """Watches of the case's object in three forms, and two watches that are refused."""
+    """Watches of the case's object in three forms, and two watches that are rejected."""
     many = info.path(NAMESPACE)
     query = f"watch=1&timeoutSeconds=2&resourceVersion=@first.resourceVersion@&fieldSelector=metadata.name%3D{name}"
     url, stepwise = f"{many}?{query}", bodies.is_stepwise(info)

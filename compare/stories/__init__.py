@@ -1,5 +1,5 @@
-"""Stories: the same steps on both clusters, each to its end, which must be the same.
+"""Differential tests of controllers: the same scenario ("story") must lead both clusters to the same state.
 
-A story is a list of steps (`steps.py` says which there are). `drawn.py` makes them up, `run.py` plays many at once, and
-shortens those that end differently; `state.py` says what counts as the same end. `stage.py` is a running cluster.
+A scenario is a list of steps (see `steps.py`). `generate.py` generates scenarios, `run.py` runs them concurrently and
+minimizes those that differ, `state.py` compares cluster states, and `stage.py` runs a cluster.
 """

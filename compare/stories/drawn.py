@@ -1,4 +1,4 @@
-"""Makes up stories from `cast.yaml`: what people and tools do to a workload, in any order."""
+"""Generates random scenarios from `cast.yaml`: what users and tools do to a workload, in any order."""
 
 import json
 import random
@@ -15,9 +15,9 @@ from compare.stories.steps import Step
 
 _ABSENT = "absent"
 _RANGE = re.compile(r"(.*?)(\d)-(\d)")
-#: So many of ten steps change the main object itself, and so many those beside it.
+#: Out of ten steps, how many change the main object, and how many a related object.
 _OF_MAIN, _OF_OTHERS = 4, 2
-#: One of so many steps is taken while the one before it still has effects, after so many seconds.
+#: One step in eight starts after one of these delays (seconds), before the previous one has settled.
 _HASTY, _SOON = 8, (1, 2)
 
 
@@ -27,12 +27,12 @@ def _read(name: str) -> Any:
 
 
 def workloads() -> dict[str, list[Step]]:
-    """The stories that are the same in each run, by their names."""
+    """Returns the fixed scenarios by name."""
     return _read("workloads.yaml")
 
 
 def story(seed: int, number: int) -> list[Step]:
-    """The same for the same seed and number."""
+    """Generates a scenario; the result depends only on `seed` and `number`."""
     rng, cast = random.Random(f"{seed}:{number}"), _read("cast.yaml")
     main = rng.choices(cast["mains"], [one["share"] for one in cast["mains"]])[0]
     head, name = _head(main["create"]), main["create"]["metadata"]["name"]
@@ -49,7 +49,7 @@ def story(seed: int, number: int) -> list[Step]:
     rng.shuffle(groups := [[obj], *together])
     steps: list[Step] = [{"create": one} for one in chain.from_iterable(groups)]
     if any(one["kind"] == "CustomResourceDefinition" for one in beside):
-        steps.append({"wait": 30})  # so often garbage collectors look for new kinds
+        steps.append({"wait": 30})  # the garbage collector's discovery period
     for _ in range(rng.randint(2, 6)):
         if not rng.randrange(_HASTY):
             steps[-1]["soon"] = rng.choice(_SOON)

@@ -1,4 +1,4 @@
-"""Plays stories on both clusters, several at once, and shortens those that end differently."""
+"""Runs scenarios on both clusters concurrently, and minimizes those whose outcomes differ."""
 
 import asyncio
 import json
@@ -16,25 +16,25 @@ from compare.stories.stage import Stage, opened
 from compare.stories.state import Parted, differences
 from compare.stories.steps import Actor, Step
 
-#: Stories, and plays of them. Each has four nodes: from 100 nodes on, schedulers only look at some of them.
+#: Concurrent scenarios and runs. Each run has four nodes; from 100 nodes on, schedulers consider only some of them.
 AT_ONCE, PLACES = 16, 24
-#: A step has ended once nobody has written for so long, longer than most deadlines in the cast; if the clusters differ,
-#: they get more time to agree.
+#: A step has settled after QUIET_SECONDS without a write, longer than most deadlines in `cast.yaml`. If the clusters
+#: differ, they get CONVERGE_SECONDS.
 STILL_SECONDS, PATIENCE_SECONDS, LOOK_SECONDS = 4.2, 14.0, 0.25
-#: Whoever writes for longer than this does not come to rest.
+#: A cluster that still writes after this time counts as never settling.
 RESTLESS_SECONDS = 60.0
-#: How often a story is played to see whether what differs is chance: one play after the other, and then many at once.
+#: How often a scenario is run to rule out flakiness.
 PLAYS, MORE = 5, 10
 Story: TypeAlias = Sequence[Step]
 #: What differs at the end, by the object and the field.
 End: TypeAlias = dict[tuple[str, str], Parted]
-#: A part of a story: the number of a step, and keys that lead to a field of it; without keys, all of it.
+#: A part of a scenario: the number of a step, and keys that lead to a field of it; without keys, all of it.
 Part: TypeAlias = tuple[int, tuple[str, ...]]
 _NEEDED = {"apiVersion", "kind", "metadata", "name", "spec", "selector", "template", "containers", "jobTemplate"}
 
 
 class Theatre:
-    """`stages` are ours and upstream's."""
+    """Runs scenarios on two clusters: ours and upstream's."""
 
     def __init__(self, stages: Sequence[Stage]) -> None:
         self._stages = stages
@@ -42,7 +42,7 @@ class Theatre:
         self._places = count(1)
 
     async def play(self, story: Story) -> tuple[int, End]:
-        """How many steps it took until the clusters differed, and in what; in nothing if they never did."""
+        """Runs a scenario until the clusters differ. Returns the number of steps taken and the differences, if any."""
         async with self._slots:
             place = f"story-{next(self._places):05}"
             actors = [Actor(stage, place) for stage in self._stages]
@@ -56,11 +56,11 @@ class Theatre:
                         return number, found
                 return len(story), {}
             finally:
-                if not ((task := asyncio.current_task()) and task.cancelling()):  # then the servers are ending
+                if not ((task := asyncio.current_task()) and task.cancelling()):  # the servers are stopping
                     await asyncio.gather(*(actor.end() for actor in actors))
 
     async def confirmed(self, story: Story, first: End) -> End:
-        """What of `first` differs each time, whereby upstream always agrees with itself."""
+        """Returns the differences of `first` that occur in every rerun, with the same upstream value each time."""
         plays, found = [first], first
         while found and len(plays) < PLAYS + MORE:
             at_once = 1 if len(plays) < PLAYS else MORE
@@ -69,7 +69,7 @@ class Theatre:
         return found
 
     async def shortest(self, story: Story, wanted: End) -> tuple[Story, End]:
-        """Leaves out what at least one of the differences does not need: first whole steps, then fields."""
+        """Removes steps, then fields, as long as at least one of the differences remains."""
         aim = signs(wanted)
         for parts in (_steps, _fields):
             tried: set[Part] = set()
@@ -95,7 +95,7 @@ def _differs(key: tuple[str, str], plays: Sequence[End]) -> bool:
 
 
 def signs(end: End) -> set[tuple[str, str, str]]:
-    """What makes differences of several stories the same."""
+    """Returns the keys by which differences of several scenarios are deduplicated."""
     return {(one.field, shape(one.ours), shape(one.upstream)) for one in end.values()}
 
 
@@ -129,12 +129,12 @@ def _fields(story: Story) -> Iterator[Part]:
 
 
 async def _end(actors: Sequence[Actor], refusals: Sequence[list[str]], taken: Story) -> End:
-    """Returns when both clusters are at rest and agree, or do not for too long."""
+    """Waits until both clusters are idle and agree, or until the timeout; returns the differences."""
     began, looked = time.monotonic(), [-1, -1]
     found: End = {}
     while True:
         now = time.monotonic()
-        still = [now - max(began, actor.scene.written) for actor in actors]  # the step may not have been heard yet
+        still = [now - max(began, actor.scene.written) for actor in actors]  # watch events may lag
         heard = [actor.scene.heard for actor in actors]
         if heard != looked and min(still) > STILL_SECONDS:
             looked, found = heard, _differences(actors, refusals, taken)
@@ -163,9 +163,9 @@ def _differences(actors: Sequence[Actor], refusals: Sequence[list[str]], taken: 
 async def told(
     folder: Path, upstream: Path | None, stories: Mapping[str, Story], note: Callable[[dict[str, Any]], object]
 ) -> None:
-    """Gives `note` the name of each story that was played, what differs, and the shortest story that shows it.
+    """Runs the scenarios, and calls `record` with each one's name, its differences and the minimized scenario.
 
-    If no play has ended alike but nothing differs each time, `varying` has the fields that differed last.
+    If every run differed but no difference is reproducible, `varying` has the fields that differed last.
     """
     left = iter(stories.items())
     async with opened(folder / "ours", None) as ours, opened(folder / "upstream", upstream) as theirs:
@@ -174,7 +174,7 @@ async def told(
 
         async def work() -> None:
             for name, story in left:
-                for _ in range(PLAYS):  # what differs by chance ends a play early, too
+                for _ in range(PLAYS):  # a flaky difference also ends a run early
                     steps, seen = await theatre.play(story)
                     if (end := await theatre.confirmed(story[:steps], seen)) or not seen:
                         break
@@ -182,7 +182,7 @@ async def told(
                 if end and not signs(end) <= known:
                     known.update(signs(end))
                     fields = ", ".join(sorted({field for _, field in end}))
-                    print(f"({name} differs in {fields}; making it shorter takes some minutes)", file=sys.stderr)
+                    print(f"({name} differs in {fields}; minimizing it takes some minutes)", file=sys.stderr)
                     short, shown = await theatre.shortest(story, end)
                     if shown := await theatre.confirmed(short, shown):  # or else it only differed by chance
                         story, end = short, shown

@@ -1,4 +1,4 @@
-"""Makes both schedulers take the same of equal nodes. `python -P compare/stories/scheduler.py` runs ours so.
+"""Makes both schedulers break ties alike. `python -P compare/stories/scheduler.py` runs ours with this patch.
 
 Ours would choose at random, and upstream's by its list of nodes, whose order depends on what other stories have done.
 """
@@ -17,7 +17,7 @@ if TYPE_CHECKING:  # as a script, this only finds what is installed
     from bench.plane import Plane
 
 _chosen = cycle.choose
-#: By the end of a played node's name: its zone and its number there.
+#: By the suffix of a simulated node's name: its zone and its number there.
 _LIKED = {"x-0": 3, "y-0": 2, "x-1": 1, "y-1": 0}
 
 

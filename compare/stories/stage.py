@@ -1,4 +1,4 @@
-"""A running cluster with played nodes, watched: what each story's objects are now, and when somebody last wrote one."""
+"""A running cluster with simulated nodes, and watches that track each scenario's objects and last write."""
 
 import asyncio
 import logging
@@ -39,9 +39,9 @@ CONTROLLER_FLAGS = (
     "--node-eviction-rate=100",
     "--horizontal-pod-autoscaler-sync-period=5s",
 )
-#: Upstream's programs have no load balancer.
+#: Upstream's binaries have no load balancer.
 OWN_FLAGS = ("--controllers=*,-load-balancer-controller",)
-#: The namespace of a story, also part of the names of its objects outside.
+#: A scenario's namespace, also part of the names of its cluster-scoped objects.
 PLACE = re.compile(rb"story-\d{5}")
 _GROUPS = (
     "admissionregistration.k8s.io apiextensions.k8s.io apps autoscaling batch discovery.k8s.io policy"
@@ -51,19 +51,19 @@ WATCHED = {info.kind: info for info in reversed(SERVED) if info.is_stored and in
 
 
 def resource(obj: Obj) -> ResourceInfo:
-    """Custom kinds of stories are in namespaces, and have a regular plural."""
+    """Returns an object's resource. Custom resources in scenarios are namespaced and have a regular plural."""
     (group, _, version), kind = obj["apiVersion"].rpartition("/"), obj["kind"]
     return find_kind(group, version, kind) or ResourceInfo(group, version, kind, f"{kind.lower()}s")
 
 
 @dataclass
 class Scene:
-    """What a story has made and what others have made of it."""
+    """The objects that a scenario has created, and those that controllers have created for them."""
 
     #: Kind and uid -> object; all there have ever been, in the order in which they were made, as they are or were last.
     seen: dict[tuple[str, str], Obj] = field(default_factory=dict)
     gone: set[tuple[str, str]] = field(default_factory=set)
-    #: How many changes there were, when the last was of something else than an event, and of what.
+    #: The number of watch events, and the time and kind of the last write other than an Event.
     heard: int = 0
     written: float = 0.0
     latest: str = ""
@@ -75,7 +75,7 @@ class Scene:
         if event == "DELETED":
             self.gone.add(key)
         self.heard += 1
-        if kind != "Event":  # of what goes on happening, such as a pod that finds no node, events are written for ever
+        if kind != "Event":  # Events about a lasting state, such as an unschedulable pod, never stop
             self.written = time.monotonic()
             self.latest = kind
 
@@ -124,7 +124,7 @@ class Stage:
         while True:
             with suppress(httpx.TransportError):  # a busy server may not take a connection in time, or break one
                 async for event in self.client.watch(info.path(), {"resourceVersion": since}):
-                    if event.type == "ERROR":  # its object is a Status: a busy server has forgotten what came next
+                    if event.type == "ERROR":  # its object is a Status: the resourceVersion has expired
                         since = await self._catch_up(info)
                         break
                     obj = msgspec.json.decode(event.object)
@@ -134,7 +134,7 @@ class Stage:
             await asyncio.sleep(0.1)
 
     async def _catch_up(self, info: ResourceInfo) -> str:
-        """Tells the scenes what they have missed, which would look like a difference. Returns the revision."""
+        """Relists a resource, so that missed events do not look like differences. Returns the resourceVersion."""
         listing = await self.client.get(info.path())
         listed = {obj["metadata"]["uid"]: obj for obj in listing["items"]}
         for scene in self.scenes.values():
@@ -154,14 +154,14 @@ class Stage:
         await self.players.add(names, capacity, labels)
 
     async def power(self, node: str, is_on: bool) -> None:
-        """A node without power writes nothing any more. Returns when controllers notice."""
+        """Stops or resumes a node's writes, and waits until controllers notice."""
         self.players.silence(node, not is_on)
         await self.wait(GRACE_SECONDS)
 
 
 @asynccontextmanager
 async def opened(folder: Path, upstream: Path | None) -> AsyncIterator[Stage]:
-    """`upstream` is the folder of upstream's programs; None: ours."""
+    """Starts a cluster from upstream's binaries in the directory `upstream`, or ours if it is None."""
     with Plane(folder, upstream, GATES, *SERVER_FLAGS) as plane:
         plane.start_controllers(*CONTROLLER_FLAGS, *(() if upstream else OWN_FLAGS))
         scheduler.start(plane)

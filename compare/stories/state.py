@@ -1,7 +1,7 @@
-"""What two clusters must have in common after the same steps: objects and events, without what differs by chance.
+"""The normalized cluster state that is compared after each step: objects and Events, without nondeterministic values.
 
-Generated names count by what they begin with, hashes of templates by the template's number. Nodes that the story has
-not named have no names, since a scheduler may take any of equal ones; but which pods are together on one counts.
+Generated names are compared by prefix, template hashes by order of creation. Nodes that the scenario has not named are
+anonymous, since a scheduler may pick any of equal ones; which pods share a node is compared.
 """
 
 import re
@@ -46,8 +46,8 @@ _LEFT_OUT = {
 }  # fmt: skip
 #: What every namespace has.
 _SAME = VENDORS, "kube-root-ca.crt", "default-token-"
-#: Events that come in some seconds, before or after the end of a story. When a node changes, upstream's scheduler tells
-#: of each pod that waits in any story, and sends all this one by one.
+#: Events that may arrive before or after a scenario ends. When a node changes, upstream's scheduler emits an Event for
+#: every pending pod of every scenario, one by one.
 _LATE = {"FailedResourceClaimCreation", "RegisteredNode", "RemovingNode", "Scheduled"}
 #: Lists whose order means nothing.
 _UNORDERED = {"addresses", "endpoints", "notReadyAddresses", "secrets", "taints", "volumesAttached", "volumesInUse"}
@@ -56,7 +56,7 @@ _encoded = msgspec.json.Encoder(order="sorted").encode
 
 
 class StoryNames:
-    """`roles` has the nodes that the story has named: real name -> name in the story."""
+    """Normalizes a scenario's objects. `roles` maps real node names to their names in the scenario."""
 
     def __init__(self, scene: Scene, place: str, roles: Mapping[str, str]) -> None:
         self._scene = scene
@@ -93,7 +93,7 @@ class StoryNames:
         return found
 
     def _on(self, node: str) -> list[str]:
-        """The names without numbers: which of a database's pods are together is chance, but not how many."""
+        """Returns the names of a node's pods without ordinals: which pods of a StatefulSet share a node is random."""
         pods = (pod for pod in self._scene.of_kind("Pod") if pod["spec"].get("nodeName") == node)
         return sorted(_NUMBER.sub("", self.text(pod["metadata"]["name"])) for pod in pods)
 
@@ -141,19 +141,19 @@ class StoryNames:
         return found
 
     def _is_leaving(self, revision: Obj) -> bool:
-        """Upstream makes it again for a database that is being deleted, and deletes it later than ours."""
+        """Upstream recreates the revision of a terminating StatefulSet, and deletes it later than we do."""
         sets = (one["metadata"] for one in self._scene.of_kind("StatefulSet"))
         leaving = {one["uid"] for one in sets if "deletionTimestamp" in one}
         return any(owner["uid"] in leaving for owner in revision["metadata"].get("ownerReferences") or ())
 
     def _message(self, text: str) -> str:
-        """Clients put events together when there are many, which depends on how often a controller looks."""
+        """Normalizes an Event's message. Whether Events are aggregated depends on how often a controller syncs."""
         return _NORMAL.value(self.text(text.removeprefix("(combined from similar events): ")))
 
 
 @lru_cache(maxsize=5_000)
 def _plain(text: str) -> Obj:
-    """Most objects have not changed since somebody looked last. What this returns is not to be changed."""
+    """Normalizes an object's JSON. The result is cached: do not mutate it."""
     left_out = _LEFT_OUT | _WHERE if _INDEXED.search(text) else _LEFT_OUT
     found: Obj = _essential(_NORMAL.value(msgspec.json.decode(text)), left_out)
     return {name: value for name, value in found.items() if name not in ("apiVersion", "kind")}
@@ -178,11 +178,11 @@ class Parted(Difference):
 
 
 def differences(ours: State, upstream: State) -> Iterator[Parted]:
-    """The fields begin with the kind."""
+    """Yields the differences between two states; their field paths begin with the kind."""
     for key in sorted(ours.keys() | upstream.keys()):
         theirs = upstream.get(key)
         for one in compare(ours.get(key, ABSENT), ABSENT if theirs is None else theirs, key[0]):
-            # How often a controller says the same depends on how often it tries.
+            # An Event's count depends on how often a controller retries.
             if one.field == "Event.times" and one.ours < 10 * one.upstream:
                 continue
             section = re.split(r"\W", f"{one.field}.")[len(key[0].split(" "))]

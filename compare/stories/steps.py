@@ -1,7 +1,7 @@
-"""The steps of stories. A step is a dict, as in YAML:
+"""The steps of scenarios. A step is a dict, as in YAML:
 
 create: OBJECT                     the name of a node in it, and the uid of an owner, are filled in
-patch: OBJECT, subresource: NAME   a strategic merge patch; of a custom object, a merge patch
+patch: OBJECT, subresource: NAME   a strategic merge patch; of a custom resource, a merge patch
 apply: OBJECT, manager: NAME       by the server; also `force: true`
 delete: OBJECT, options: {…}
 pods: APP, first: N                those with the label app=APP (or `all: KIND`), with one of these:
@@ -10,7 +10,7 @@ node: a                            the fullest node without a name gets this one
   patch: {…}, subresource: NAME    or `delete: {…}`, `power: false`, `drain: true`, `register: true`
 wait: SECONDS
 
-With `soon: SECONDS`, a step has only so long until the next one, and not until all is at rest.
+With `soon: SECONDS`, the next step starts after that delay, without waiting until the cluster is idle.
 """
 
 import json
@@ -28,14 +28,13 @@ from component_base.tasks import spawn
 from kubeclient.rest import APPLY, MERGE, STRATEGIC
 
 Step = dict[str, Any]
-#: Each story has nodes of its own, as many in each zone: so it is no difference which of them a scheduler takes.
+#: Each scenario has its own nodes, equally many per zone, so the scheduler's choice among them does not matter.
 ZONES, IN_EACH = ("zone-x", "zone-y"), 2
 ROOM = {"cpu": "4", "memory": "8Gi", "pods": "20"}
 _LABEL, _HELD = "story", "example.com/held"
-#: `kubectl drain` tries again after a refusal; here for so many seconds.
+#: How long a rejected eviction is retried, as by `kubectl drain`.
 _DRAINED_SECONDS = 10
-#: Upstream looks at the pods of a Job a second after the first change: what is done to the next one then finds, as with
-#: ours, what the controller has made of it.
+#: Upstream syncs a Job one second after a pod changes; wait for that before changing the next pod.
 _JOB_SECONDS = 2
 
 #: Upstream quotes objects as its internal types, also in the lines that show a change.
@@ -43,7 +42,7 @@ _QUOTED = re.compile(r"(?<=Invalid value: )[{[].*?[]}](?=: [a-z])|\n[-+@ ](?s:.*
 
 
 class Actor:
-    """Plays one story on one cluster, in the namespace `place`."""
+    """Runs the steps of one scenario on one cluster, in its own namespace."""
 
     def __init__(self, stage: Stage, place: str) -> None:
         self._stage = stage
@@ -57,7 +56,7 @@ class Actor:
         return StoryNames(self.scene, self.place, self._roles)
 
     async def begin(self) -> None:
-        """Returns when the namespace has its account, and the nodes are ready."""
+        """Creates the namespace and nodes, and waits for the ServiceAccount and for the nodes to be ready."""
         await self._client.create("/api/v1/namespaces", {"metadata": {"name": self.place}})
         vendors = {"metadata": {"name": VENDORS}}  # one build of upstream adds it by itself, and quotas count it
         await self._try(self._client.create, f"/api/v1/namespaces/{self.place}/configmaps", vendors)
@@ -80,7 +79,7 @@ class Actor:
                 await self._try(self._client.delete, self._path(obj), {"gracePeriodSeconds": 0})
 
     async def take(self, step: Step) -> list[str]:
-        """Returns what the cluster has refused."""
+        """Executes a step and returns the API errors."""
         if "wait" in step:
             await self._stage.wait(step["wait"])
             return []
@@ -167,7 +166,7 @@ class Actor:
         return resource(obj).path(self.place, obj["metadata"]["name"])
 
     def _filled(self, part: Obj) -> Obj:
-        """Pods stay on the story's nodes; owners are known by kind and name."""
+        """Pins pods to the scenario's nodes, and fills in the UIDs of owners."""
         if "containers" in part:
             part.setdefault("nodeSelector", {}).setdefault(_LABEL, self.place)
         for owner in part.get("ownerReferences") or ():
@@ -176,7 +175,7 @@ class Actor:
         return part
 
     async def _try(self, call: Callable[[str, Any], Awaitable[object]], path: str, body: Any) -> list[str]:
-        """Returns the refusal."""
+        """Makes a request; returns its normalized API error in a list, which is empty on success."""
         try:
             await call(path, body)
         except StatusError as error:

@@ -37,7 +37,7 @@ class HostedMethod:
         self.streams_out = bool(method.server_streaming)
         self.started = self.received = self.sent = 0
         self.handled: dict[Code, int] = {Code.OK: 0}
-        #: The duration of each call in seconds; only if somebody reads the metric.
+        #: Call durations in seconds; None unless the metric is enabled.
         self.durations: Distribution | None = None
 
     def ended(self, code: Code) -> None:
@@ -95,7 +95,7 @@ class ServerCall(Http2Stream):
         """Cleans up after the call has ended, in whatever way."""
         if self.method.durations is not None and self._begun_at:
             self.method.durations.observe(asyncio.get_running_loop().time() - self._begun_at)
-            self._begun_at = 0.0  # An answer may be cancelled while it is still being sent, so this can run twice.
+            self._begun_at = 0.0  # Runs twice if a response is cancelled while it is being sent.
         if self.over is not None and not self.over.done():
             self.over.set_result(None)
 

@@ -38,15 +38,15 @@ class ReloadingTlsContext:
 
     def _read(self, tls: ServerTls) -> None:
         try:
-            # A new context, since one keeps a certificate for each kind of key, and would go on showing the old one.
+            # Use a new context: a context keeps one certificate per key type and could still present the old one.
             made = server_context(tls)
             for authority in self._present.get_ca_certs(binary_form=True):
                 made.load_verify_locations(cadata=authority)
             self._present = made
         except OSError as problem:
-            log.warning("the new certificate in %s is not used: %s", tls.certificate_file, problem)
+            log.warning("failed to reload certificate %s: %s", tls.certificate_file, problem)
         else:
-            log.info("the certificate was read again from %s", tls.certificate_file)
+            log.info("reloaded certificate from %s", tls.certificate_file)
 
     def _look(self) -> list[tuple[int, int, int]]:
         files = (self._tls.certificate_file, self._tls.key_file, self._tls.client_ca_file)

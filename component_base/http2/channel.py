@@ -1,7 +1,7 @@
-"""Calls any service by its descriptor over HTTP/2 on asyncio, like grpcio's channel.
+"""A gRPC client channel over HTTP/2 on asyncio that calls any service by its descriptor, like grpcio's channel.
 
-There is one connection, opened with the first call and reopened after it broke. A call that the peer cannot have begun
-fails with UNAVAILABLE and a text that starts with one of `NOT_BEGUN`: callers can safely send it elsewhere.
+There is one connection, opened by the first call and reopened after a failure. A call that the peer cannot have started
+fails with UNAVAILABLE and a message that starts with one of `SAFE_TO_RETRY_PREFIXES`.
 """
 
 import asyncio
@@ -69,7 +69,7 @@ class _Call(Http2Stream):
         super().__init__(stream_id, window)
         self.over = over
         self.status: tuple[Code, str] | None = None
-        #: What the iterator of its requests has raised.
+        #: The exception raised by the request iterator, if any.
         self.failure: Exception | None = None
 
     def finish(self, code: Code, message: str) -> None:
@@ -129,7 +129,7 @@ class _ClientConnection(Http2Connection):
         self._next_id = 1
         self._limits: dict[float, Deadlines[_Call]] = {}
         self.is_leaving = False
-        #: Unary calls without an answer yet.
+        #: The number of unary calls that await a response.
         self.waiting = 0
         self.was_alone = True
 
@@ -149,7 +149,7 @@ class _ClientConnection(Http2Connection):
         return call, frame(kind, END_HEADERS, call.id, payload)
 
     def limit(self, call: _Call, seconds: float | None) -> Deadlines[_Call] | None:
-        """Begins the call's time; returns the limit that all calls with so many seconds share."""
+        """Starts the call's timeout and returns the queue shared by all calls with the same timeout."""
         if seconds is None:
             return None
         found = self._limits.get(seconds)
@@ -170,7 +170,7 @@ class _ClientConnection(Http2Connection):
         call.finish(code, message)
 
     async def next_response(self, call: _Call, decode: Callable[[bytes], Any]) -> Any:
-        """None after the last. Raises RpcError, or the error of the requests."""
+        """Returns the next response, or None at the end. Raises RpcError, or the request iterator's exception."""
         while not call.messages:
             if call.status is None:
                 await call.wait()
@@ -238,7 +238,7 @@ def _outcome(headers: Headers, ends: bool) -> tuple[Code, str] | None:
     if "grpc-status" in found:
         return _CODES.get(found["grpc-status"], Code.UNKNOWN), unquote(found.get("grpc-message", ""))
     if ends or found.get(":status") != "200":
-        return Code.UNAVAILABLE, f"the peer answered with HTTP status {found.get(':status')}, not with gRPC"
+        return Code.UNAVAILABLE, f"unexpected HTTP status {found.get(':status')} instead of a gRPC response"
     return None
 
 
@@ -253,9 +253,10 @@ class Http2Channel:
         gone_seconds: float | None = None,
         max_message_bytes: int = PLUGIN_MESSAGE_BYTES,
     ) -> None:
-        """With `gone_seconds` a host that acknowledges nothing for so long counts as lost, and calls fail with
-        UNAVAILABLE. Give it if there is another one to go to: a busy process is not mistaken for a lost host, but a
-        short break of the network is.
+        """Creates the channel without connecting.
+
+        If the host acknowledges no packet for `dead_peer_timeout` seconds, calls fail with UNAVAILABLE. Set it only if
+        there is an endpoint to fail over to: a busy process does not trigger it, but a short network outage does.
 
         A response of more than `max_message_bytes` fails its call with RESOURCE_EXHAUSTED.
         """
@@ -268,7 +269,7 @@ class Http2Channel:
         # such as containerd, disconnect clients at the fourth ping within five minutes.
         self._keepalive = _IDLE_SECONDS if target.startswith("unix:") else keepalive_seconds
         self._connection: _ClientConnection | None = None
-        #: That one, and earlier ones: their calls go on after a GOAWAY.
+        #: The current connection and earlier ones, whose calls continue after a GOAWAY.
         self._opened: list[_ClientConnection] = []
         self._connecting: asyncio.Task[None] | None = None
         self._failed: tuple[float, str] | None = None
@@ -292,10 +293,11 @@ class Http2Channel:
         if connection is None or not connection.is_usable:
             connection = await self._connect(timeout)
         message = request if isinstance(request, bytes) else request.SerializeToString()
-        # Calls of one turn share a system call, and the peer's sync. Where the last had company, this may get some.
+        # Calls of one event-loop iteration share a system call and the peer's fsync. Flush at once only if neither this
+        # call nor the previous one overlapped with another.
         is_alone, connection.was_alone = connection.was_alone and not connection.waiting, not connection.waiting
         if connection.takes_whole and not metadata and len(message) <= MOST_IN_WHOLE:
-            # Only this end counts the time.
+            # The timeout is enforced on the client only.
             call, whole = connection.open(len(method.block).to_bytes(2, "big") + method.block + message, WHOLE)
             connection.write(whole, at_once=is_alone)
         else:
@@ -317,7 +319,7 @@ class Http2Channel:
         if call.status[0] is not Code.OK:
             raise RpcError(*call.status)
         if not call.messages:
-            raise RpcError(Code.INTERNAL, f"{name} was answered without a message")
+            raise RpcError(Code.INTERNAL, f"{name} returned no response message")
         return method.decode(call.messages[0])
 
     def stream(
@@ -392,9 +394,9 @@ class Http2Channel:
         attempt = self._connecting  # when it has ended, another call may begin the next one before this call goes on
         await asyncio.wait([attempt], timeout=timeout)
         if not attempt.done():
-            raise RpcError(Code.DEADLINE_EXCEEDED, f"no connection to {self._target} in time")
+            raise RpcError(Code.DEADLINE_EXCEEDED, f"timed out connecting to {self._target}")
         if self._connection is None or not self._connection.is_usable:
-            reason = self._failed[1] if self._failed else f"{_UNREACHED}; it was broken off"
+            reason = self._failed[1] if self._failed else f"{_UNREACHED}; connection attempt aborted"
             raise RpcError(Code.UNAVAILABLE, reason)
         return self._connection
 
@@ -417,7 +419,7 @@ class Http2Channel:
         loop = asyncio.get_running_loop()
         if self._target.startswith("unix:"):
             path = self._target.removeprefix("unix:").removeprefix("//")
-            path = f"\0{path[2:]}" if path.startswith("/@") else path  # abstract, as key management plugins may have it
+            path = f"\0{path[2:]}" if path.startswith("/@") else path  # abstract socket, used by KMS plugins
             _, made = await loop.create_unix_connection(self._protocol, sock=linux.connected(path))
             return made
         host, _, port = self._target.rpartition(":")
@@ -431,7 +433,7 @@ class Http2Channel:
             self._protocol, host, int(port), ssl=context, server_hostname=name
         )
         if self._gone_seconds is not None:
-            # The kernel asks a silent host every second, and gives up when nothing was acknowledged for `seconds`.
+            # The kernel probes a silent host every second, until the dead-peer timeout.
             connection = transport.get_extra_info("socket")
             connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 1)
@@ -476,7 +478,7 @@ async def _send(connection: _ClientConnection, call: _Call, requests: AsyncItera
             connection.send_after(call, frame(DATA, END_STREAM, call.id))
     except Exception as error:  # noqa: BLE001 - it is raised to the caller
         call.failure = error
-        connection.end(call, Code.CANCELLED, "the requests ended by an error")
+        connection.end(call, Code.CANCELLED, "the request iterator failed")
 
 
 def _extra(timeout: float | None, metadata: Mapping[str, str] | None) -> bytes:

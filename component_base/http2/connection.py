@@ -16,8 +16,8 @@ log = logging.getLogger(__name__)
 
 PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 DATA, HEADERS, PRIORITY, RST_STREAM, SETTINGS, PUSH, PING, GOAWAY, WINDOW_UPDATE, CONTINUATION = range(10)
-#: A frame of our own, with a number for experiments: a whole unary call (the length of its header block in two bytes,
-#: the block, the request), or its response. HTTP/2 alone needs two and three frames for them.
+#: A skiff extension frame, with a type from the experimental range. It holds a whole unary call (2-byte header block
+#: length, header block, request) or its response. Standard HTTP/2 needs two and three frames for them.
 WHOLE: Final = 0xF0
 MOST_IN_WHOLE: Final = 64 * 1024
 END_STREAM: Final = 1
@@ -36,7 +36,7 @@ MAX_CONCURRENT_STREAMS: Final = 3
 _INITIAL_WINDOW_SIZE: Final = 4
 _MAX_FRAME_SIZE: Final = 5
 MAX_HEADER_LIST_SIZE: Final = 6
-#: Says that this end takes WHOLE. Others ignore the setting, as RFC 9113 demands.
+#: Announces support for UNARY_FRAME. Other implementations ignore the setting, as RFC 9113 requires.
 _TAKES_WHOLE: Final = 0xF0F0
 _DEFAULT_FRAME: Final = 16384
 #: The largest frame that we accept, and send if the peer does: members of the store send about 50 kB at a time.
@@ -53,7 +53,7 @@ _MESSAGE_HEAD: Final = struct.Struct(">BHBBIBI").pack
 _SETTING: Final = struct.Struct(">HI")
 _FLUSH_BYTES: Final = 256 * 1024
 _RESETS_PER_SECOND: Final = 1000
-#: Frames that carry no request or data, while nothing else moves: so many at once, and so many a second from then on.
+#: Rate limit (burst, and per second) of frames without a request or data, while the connection makes no progress.
 _OVERHEAD_BURST: Final = 1000
 _OVERHEAD_PER_SECOND: Final = 100
 #: Window updates and ends of streams count less: one for each of many streams may come at once.
@@ -77,7 +77,7 @@ class Http2ProtocolError(Exception):
 
 def _unpadded(payload: bytes) -> bytes:
     if not payload or payload[0] >= len(payload):
-        raise Http2ProtocolError(PROTOCOL_ERROR, "more padding than there is room for")
+        raise Http2ProtocolError(PROTOCOL_ERROR, "padding exceeds the frame payload")
     return payload[1 : len(payload) - payload[0]]
 
 
@@ -94,12 +94,12 @@ class Http2Connection(asyncio.Protocol):
         window: int = _STREAM_WINDOW,
         decoder: HeaderDecoder | None = None,
     ) -> None:
-        """`window`: so many bytes of each stream, and of a header block, may arrive before they are read."""
+        """`window` is the receive window of each stream and the size limit of a header block, in bytes."""
         self._loop = asyncio.get_running_loop()
         self._max_message, self._stream_window = max_message_bytes, window
-        #: What this end tells its peer, besides sizes of frames and windows.
+        #: The SETTINGS to send in addition to frame and window sizes.
         self.settings = {_TAKES_WHOLE: 1}
-        #: So many streams may be open at the peer.
+        #: The peer's SETTINGS_MAX_CONCURRENT_STREAMS.
         self.most_streams = MAX_STREAM_ID
         self.pings = Pings(keepalive, self._loop)
         self.transport: asyncio.Transport
@@ -148,7 +148,7 @@ class Http2Connection(asyncio.Protocol):
 
     def on_compressed(self, stream: Any, message: bytes) -> bytes | None:
         """Decompresses the message; returns None if it rejected the call because of it."""
-        raise Http2ProtocolError(PROTOCOL_ERROR, "compressed messages were not agreed on")
+        raise Http2ProtocolError(PROTOCOL_ERROR, "compression was not negotiated")
 
     # -- Called by asyncio
 
@@ -206,12 +206,12 @@ class Http2Connection(asyncio.Protocol):
         self._buffer = buffer[position:] if position < end else b""
 
     def fail(self, fault: Http2ProtocolError) -> None:
-        log.info("ending an HTTP/2 connection: %s", fault)
+        log.info("closing HTTP/2 connection: %s", fault)
         self.go_away(self._last_id, fault.code, str(fault))
         self.close()
 
     def go_away(self, last_id: int | None = None, code: int = NO_ERROR, text: str = "") -> None:
-        """Tells the peer to begin no more streams. Those after `last_id`, or after the present ones, are not served."""
+        """Sends GOAWAY. Streams after `last_id` (by default the latest one) are not served."""
         if not self.is_closed:
             numbers = struct.pack(">II", self._last_id if last_id is None else last_id, code)
             self.write(frame(GOAWAY, 0, 0, numbers + text.encode()))
@@ -228,7 +228,7 @@ class Http2Connection(asyncio.Protocol):
             raise Http2ProtocolError(PROTOCOL_ERROR, "a header block was interrupted")
         if kind <= CONTINUATION and kind != WINDOW_UPDATE and (kind in (SETTINGS, PING, GOAWAY)) != (stream_id == 0):
             raise Http2ProtocolError(
-                PROTOCOL_ERROR, "a frame for the connection names a stream, or the other way round"
+                PROTOCOL_ERROR, "invalid stream ID for the frame type"
             )
         if kind == DATA:
             self._data(flags, stream_id, payload)
@@ -248,7 +248,7 @@ class Http2Connection(asyncio.Protocol):
 
     def _control(self, kind: int, flags: int, stream_id: int, payload: bytes) -> None:
         if len(payload) != _SIZES.get(kind, len(payload)) or (kind == SETTINGS and len(payload) % 6):
-            raise Http2ProtocolError(FRAME_SIZE_ERROR, "a frame has not the size of its kind")
+            raise Http2ProtocolError(FRAME_SIZE_ERROR, "invalid size for the frame type")
         if kind != RST_STREAM:
             self.count_overhead(_LIGHT_WEIGHT if kind == WINDOW_UPDATE else 1.0)
         if kind == WINDOW_UPDATE:
@@ -302,7 +302,7 @@ class Http2Connection(asyncio.Protocol):
 
     def _continuation(self, flags: int, payload: bytes) -> None:
         if self._block is None:
-            raise Http2ProtocolError(PROTOCOL_ERROR, "a continuation of nothing")
+            raise Http2ProtocolError(PROTOCOL_ERROR, "unexpected CONTINUATION frame")
         stream_id, first_flags, block = self._block
         block += payload
         if len(block) > self._stream_window:
@@ -327,7 +327,7 @@ class Http2Connection(asyncio.Protocol):
         if size:
             stream.uncredited += size
             if stream.uncredited > self._stream_window:
-                raise Http2ProtocolError(FLOW_CONTROL_ERROR, "more was sent than the window allows")
+                raise Http2ProtocolError(FLOW_CONTROL_ERROR, "flow-control window exceeded")
             if stream.is_plain:
                 self.on_bytes(stream, payload)
             else:
@@ -374,19 +374,19 @@ class Http2Connection(asyncio.Protocol):
             if stream is not None:
                 stream.window += more
                 if stream.window > _MAX_WINDOW:
-                    raise Http2ProtocolError(FLOW_CONTROL_ERROR, "a stream's window has overflown")
+                    raise Http2ProtocolError(FLOW_CONTROL_ERROR, "stream flow-control window overflow")
                 if stream.unsent:
                     self._pump(stream)
             return
         self._window += more
         self._granted += more
         if self._window > _MAX_WINDOW:
-            raise Http2ProtocolError(FLOW_CONTROL_ERROR, "the window has overflown")
+            raise Http2ProtocolError(FLOW_CONTROL_ERROR, "connection flow-control window overflow")
         if self._window == more:
             self._pump_blocked()
 
     def _settings(self, payload: bytes) -> None:
-        if self._blocked:  # each of them is tried again
+        if self._blocked:  # every blocked stream is retried, which is expensive
             self.count_waste()
         # The peer applies the new sizes from this acknowledgement on, so it comes before what uses them.
         self.write(frame(SETTINGS, ACK, 0))
@@ -409,7 +409,7 @@ class Http2Connection(asyncio.Protocol):
     # -- Sending
 
     def write(self, data: bytes, at_once: bool = False) -> None:
-        """Queues data; everything written in one event-loop iteration is sent together at its end, or `at_once`."""
+        """Queues data until the end of this event-loop iteration, or sends it `immediately`."""
         if not (self._out or at_once):
             self._loop.call_soon(self.flush)
         self._out.append(data)
@@ -418,7 +418,7 @@ class Http2Connection(asyncio.Protocol):
             self.flush()
 
     def write_first(self, data: bytes) -> None:
-        """Sends whole frames without headers at once, and behind them what was queued."""
+        """Sends complete non-header frames immediately, ahead of the queued data."""
         self._out.insert(0, data)
         self._out_bytes += len(data)
         self.flush()
@@ -442,7 +442,7 @@ class Http2Connection(asyncio.Protocol):
     def send_message(
         self, stream: Http2Stream, message: bytes, after: bytes = b"", ends: bool = False, at_once: bool = False
     ) -> None:
-        """Sends a gRPC message, followed by the frames in `after`. `ends` half-closes the stream."""
+        """Sends a gRPC message, followed by the frames in `after`. `end_stream` half-closes the stream."""
         self.has_answered = True
         size = len(message) + 5
         if not stream.unsent and size <= self._max_frame and size <= stream.window and size <= self._window:
@@ -478,8 +478,8 @@ class Http2Connection(asyncio.Protocol):
         self.write(frame(kind, flags | END_HEADERS, stream_id, block))
 
     def send_bytes(self, stream: Http2Stream, data: bytes, ends: bool = False) -> None:
-        """Sends plain bytes on a plain stream. `ends` closes our side of it."""
-        if data and self.has_room(stream, len(data)):  # as a rule
+        """Sends body bytes on a non-gRPC stream. `end_stream` half-closes it."""
+        if data and self.has_room(stream, len(data)):  # fast path
             stream.window -= len(data)
             self._window -= len(data)
             self.has_answered = True

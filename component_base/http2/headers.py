@@ -36,7 +36,7 @@ _HARD_LIMIT_FIELDS: Final = 10 * MAX_FIELDS
 #: The largest block that is cached, and the most fields in it.
 _CACHED_BYTES, _CACHED_FIELDS = 2048, 32
 _KEPT_TEXT: Final = 1024
-#: The last header of those that were too large; values are cut.
+#: A sentinel appended to an oversized header list, whose values are truncated.
 TRUNCATED: Final = ("", "")
 
 
@@ -103,7 +103,7 @@ class HeaderDecoder:
                 raise ValueError("headers are too large")
             headers.append(header)
         # Oversized headers fail only their own call: the others still need the resulting dynamic table.
-        most_bytes = min(self._most_bytes, 4 * _TABLE_BYTES + 10 * end)  # only repeats unfold to more
+        most_bytes = min(self._most_bytes, 4 * _TABLE_BYTES + 10 * end)  # only repeated fields expand further
         if total > most_bytes or len(headers) > MAX_FIELDS:
             return (*((name, value[:_KEPT_TEXT]) for name, value in headers[:100]), TRUNCATED)
         return tuple(headers)
@@ -173,7 +173,7 @@ def _field(name: bytes, value: bytes) -> bytes:
 
 def encode_head(fields: list[tuple[bytes, bytes]]) -> bytes:
     """Encodes a header block, omitting HTTP/1.1-only fields. Raises ValueError for a line break in a value."""
-    parts = [b"\x20"]  # says that we use no table: some peers allow none
+    parts = [b"\x20"]  # table size update to 0: some peers allow no dynamic table
     for name, value in fields:
         if 10 in value or 13 in value:
             raise ValueError(f"the header {name!r} contains a line break")

@@ -1,8 +1,8 @@
 """A gRPC server for `RpcService` objects on asyncio: behaves like grpcio's, at a lower cost per call.
 
 A method that the handler lacks returns UNIMPLEMENTED. An exception other than RpcError is logged, and returns INTERNAL
-without its text. The handler's task is cancelled when the peer cancels the call or its deadline passes. `plain` serves
-all other requests, over HTTP/1.1 and HTTP/2, for health, version and metrics.
+without its text. The handler's task is cancelled when the peer cancels the call or its deadline passes. `http_handler`
+serves all other requests, over HTTP/1.1 and HTTP/2, for health, version and metrics.
 """
 
 import asyncio
@@ -54,14 +54,14 @@ log = logging.getLogger(__name__)
 _RESPONSE: Final = hpack.encode(((":status", "200"), ("content-type", "application/grpc")))
 _ACCEPTS: Final = hpack.encode((("grpc-accept-encoding", "gzip"),))
 _OK: Final = hpack.encode((("grpc-status", "0"),))
-#: The first bytes of the two frames around an answer, before the stream's number.
+#: The frame header bytes before the stream ID, for a response's headers and trailers.
 _RESPONSE_HEAD: Final = frame(HEADERS, END_HEADERS, 0, _RESPONSE)[:5]
 _OK_HEAD: Final = frame(HEADERS, END_HEADERS | END_STREAM, 0, _OK)[:5]
 _LONGEST: Final = 1e7
 _LONGEST_TEXT: Final = 6000
 _MAX_STREAMS: Final = 20_000
 _MAX_UNAUTHENTICATED_STREAMS: Final = 100
-#: A client's connection usually has so many long streams: a watch, a lease.
+#: The typical number of long-lived streams of a client: a watch and a lease.
 _FEW_STREAMS: Final = 2
 _UNITS: Final = {"H": 3600.0, "M": 60.0, "S": 1.0, "m": 1e-3, "u": 1e-6, "n": 1e-9}
 
@@ -88,7 +88,7 @@ class ServerConnection(Http2Connection):
             if self._host.admits is not None and not self._host.admits(self.peer_certificate):
                 name = transport.get_extra_info("peername")
                 peer = f"{name[0]}:{name[1]}" if isinstance(name, tuple) else "unix:"
-                log.warning("a connection from %s is refused: its certificate is not one that is admitted here", peer)
+                log.warning("rejected connection from %s: client certificate is not allowed", peer)
                 cast(asyncio.Transport, transport).abort()
         guard = guard_of(transport)
         if guard is not None and self.peer_certificate is not None:  # TLS has verified it
@@ -123,7 +123,7 @@ class ServerConnection(Http2Connection):
     def pause_writing(self) -> None:
         super().pause_writing()
         if not self.transport.is_closing():
-            self.transport.pause_reading()  # A client that does not read its answers may not send more requests.
+            self.transport.pause_reading()  # backpressure on a client that does not read its responses
 
     def resume_writing(self) -> None:
         super().resume_writing()
@@ -161,7 +161,7 @@ class ServerConnection(Http2Connection):
     # -- Calls
 
     def on_headers(self, stream_id: int, headers: Headers, ends: bool) -> None:
-        if self.guard is not None and (":method", "POST") in headers:  # calls, also those in JSON
+        if self.guard is not None and (":method", "POST") in headers:  # gRPC and JSON gateway calls
             self.check_credentials(dict(headers))
         self._on_headers(stream_id, headers, ends)
         if self.guard is None:
@@ -181,7 +181,7 @@ class ServerConnection(Http2Connection):
             self.on_message(call)
             return
         if stream_id <= self._last_id or not stream_id & 1:
-            raise Http2ProtocolError(PROTOCOL_ERROR, "a stream was used again")
+            raise Http2ProtocolError(PROTOCOL_ERROR, "invalid or reused stream ID")
         self._last_id = stream_id
         most_streams = _MAX_STREAMS if self.guard is None else _MAX_UNAUTHENTICATED_STREAMS
         if len(self.streams) >= most_streams or self._host.is_stopping or headers[-1:] == (TRUNCATED,):
@@ -204,7 +204,7 @@ class ServerConnection(Http2Connection):
             self._refuse(stream_id, Code.UNIMPLEMENTED, f"unknown method {path.rpartition('/')[2]}")
             return
         if encoding not in ("", "identity", "gzip"):
-            reason = f"compression {encoding!r} is not known here; use gzip"
+            reason = f"compression {encoding!r} is not supported; use gzip"
             self._refuse(stream_id, Code.UNIMPLEMENTED, reason, _ACCEPTS)
             return
         call = self.streams[stream_id] = ServerCall(self, stream_id, method, headers)
@@ -229,7 +229,7 @@ class ServerConnection(Http2Connection):
         start = 2 + int.from_bytes(payload[:2], "big")
         self.on_headers(stream_id, self._decoder.decode(payload[2:start]), False)
         call = self.streams.get(stream_id)
-        if isinstance(call, ServerCall):  # otherwise it was refused
+        if isinstance(call, ServerCall):  # otherwise it was rejected
             call.is_whole = call.ended = True
             call.messages.append(payload[start:])
             self.on_message(call)
@@ -290,18 +290,18 @@ class ServerConnection(Http2Connection):
             self.finish(call, error.code, error.message)
         else:
             log.error("%s failed", call.method.path, exc_info=error)
-            self.finish(call, Code.INTERNAL, f"{call.method.name} failed; the server's log says why")
+            self.finish(call, Code.INTERNAL, f"{call.method.name} failed; see the server log")
 
     def on_compressed(self, call: ServerCall, message: bytes) -> bytes | None:
         if call.encoding != "gzip":
-            self.finish(call, Code.INTERNAL, "a message is compressed, but the call names no compression")
+            self.finish(call, Code.INTERNAL, "compressed message without grpc-encoding")
             return None
         # Limits the output: a few bytes may decompress to gigabytes.
         unpacking = zlib.decompressobj(wbits=31)
         try:
             found = unpacking.decompress(message, self._max_message + 1)
         except zlib.error:
-            self.finish(call, Code.INTERNAL, "a message does not decompress")
+            self.finish(call, Code.INTERNAL, "failed to decompress message")
             return None
         if len(found) > self._max_message:
             self.on_too_large(call, len(found))
@@ -366,7 +366,7 @@ class ServerConnection(Http2Connection):
                 if call.id not in self.streams:
                     return
 
-    # -- Answers
+    # -- Responses
 
     def send_response(self, call: ServerCall, payload: bytes) -> None:
         """Sends one of several responses."""
@@ -384,13 +384,13 @@ class ServerConnection(Http2Connection):
             return
         call.method.sent += 1
         call.method.handled[Code.OK] += 1
-        # Whether no other answer can share the system call.
+        # Whether no other response can share the system call.
         is_alone = len(self.streams) <= _FEW_STREAMS + 1 and not any(
             [other.is_direct and other.take is None for other in self.streams.values() if other is not call]
         )
         if call.is_whole and len(payload) <= MOST_IN_WHOLE:
             self.has_answered = True
-            # The caller waits for it, and not for the events of its watches that wait here.
+            # The response overtakes queued watch events, since the caller is blocked on it.
             (self.write_first if is_alone else self.write)(frame(WHOLE, 0, call.id, payload))
         else:
             stream_id = call.id.to_bytes(4, "big")
@@ -420,7 +420,7 @@ class ServerConnection(Http2Connection):
             call.timer.cancel()
         call.settle()
         if call.unsent:
-            spawn(self._forget_when_sent(call), "sending an answer")
+            spawn(self._forget_when_sent(call), "sending a response")
         else:
             del self.streams[call.id]
             if not call.ended:
@@ -442,7 +442,7 @@ class GrpcServer:
     """A gRPC server. Call `add_listener`, then `start`; `stop` gives running calls a grace period.
 
     Connections are refused until `start`, so that no client waits for a slow startup. Services that need the bound
-    addresses can be added with `offer` in between.
+    addresses can be added with `add_services` in between.
     """
 
     def __init__(
@@ -453,7 +453,7 @@ class GrpcServer:
         plain: ServePlain = not_found,
         admits: Callable[[bytes | None], bool] | None = None,
     ) -> None:
-        """`admits` checks the verified certificate (DER) of each TLS connection."""
+        """`is_peer_allowed` checks the verified certificate (DER) of each TLS connection."""
         self.max_message_bytes = max_message_bytes
         self.keepalive = keepalive or Keepalive()
         self.plain = plain
@@ -461,7 +461,7 @@ class GrpcServer:
         #: Whether the headers of a call have valid credentials, or need none. It only decides about budgets.
         self.authenticates: Callable[[Mapping[str, str]], bool] = lambda headers: True
         self.is_stopping = False
-        #: Hears of the calls that come in one frame.
+        #: Notified of each single-frame unary call.
         self.polling: Polling | None = None
         self.connections: set[ServerConnection] = set()
         self.methods: dict[str, HostedMethod] = {}
@@ -477,7 +477,7 @@ class GrpcServer:
                 self.methods[hosted.path] = hosted
 
     def add_listener(self, address: str, tls: ServerTls | None = None, named: str = "") -> int:
-        """Binds `host:port` or `unix:///path` and returns the port. `named` is the address to show in an OSError."""
+        """Binds `host:port` or `unix:///path` and returns the port. `display_address` is shown in an OSError."""
         try:
             listener, port = _bind(address)
         except OSError as error:
@@ -559,7 +559,7 @@ def _bind(address: str) -> tuple[socket.socket, int]:
 
 
 def _status(code: Code, message: str) -> bytes:
-    """Leaves out the middle of a long text: grpcio's clients take only 8 KiB of headers."""
+    """Encodes the status trailers. Elides the middle of a long message: grpcio accepts only 8 KiB of headers."""
     room = _LONGEST_TEXT
     while True:
         if len(message) > room:

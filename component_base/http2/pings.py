@@ -14,7 +14,7 @@ log = logging.getLogger(__name__)
 
 _TOO_MANY: Final = 2
 _IDLE_SECONDS: Final = 7200.0
-#: How long, and up to which size, answers to pings wait to be sent together with other data.
+#: How long, and up to which size, PING acknowledgements wait to be sent with other data.
 _ACK_DELAY_SECONDS: Final = 0.02
 _MAX_DELAYED_ACK_BYTES: Final = 1000
 
@@ -28,9 +28,9 @@ class Keepalive:
     ping as often as it likes.
     """
 
-    #: After so much silence the peer gets a ping.
+    #: Seconds without incoming data before a ping is sent.
     ping_seconds: float = 7200.0
-    #: After so much further silence the connection is closed.
+    #: Seconds to wait after a ping before the connection is closed.
     pong_seconds: float = 10.0
     #: Whether to ping while no call is running. Servers count strikes for clients that do.
     asks_when_idle: bool = True
@@ -38,10 +38,10 @@ class Keepalive:
 
 
 class Pings:
-    """The pings of one connection, which sets `heard` when anything arrives, `has_answered` with data for a call.
+    """The keepalive state of one connection, driven by its `has_received` and `has_sent_data` flags.
 
-    The connection is passed to each method. If the two objects referred to each other, a closed connection with its TLS
-    state would stay in memory until the garbage collector runs.
+    The connection is passed to each method. A reference cycle would keep a closed connection and its TLS state in
+    memory until the garbage collector runs.
     """
 
     __slots__ = ("_is_waiting", "_keepalive", "_loop", "_pinged_at", "_strikes", "_timer", "pongs")
@@ -53,7 +53,7 @@ class Pings:
         self._pinged_at = float("-inf")
         self._strikes = 0
         self._is_waiting = False
-        #: Answers that are sent together with the next data.
+        #: PING acknowledgements to send with the next data.
         self.pongs = b""
 
     # -- Our pings
@@ -79,7 +79,7 @@ class Pings:
         if connection.heard:
             self.start(connection)
         else:
-            log.info("a peer has gone silent: no answer to a ping within %g s", self._keepalive.pong_seconds)
+            log.info("closing connection: keepalive ping not acknowledged within %g s", self._keepalive.pong_seconds)
             connection.abort()
 
     # -- The peer's pings

@@ -86,7 +86,7 @@ async def _served(connection: "ServerConnection", serve: ServePlain, request: Pl
         return await serve(request)
     except Exception:  # the request boundary
         log.exception("%s %s failed", request.method, request.path)
-        return PlainResponse(500, TEXT, b"it failed; the server's log says why\n")
+        return PlainResponse(500, TEXT, b"internal server error; see the server log\n")
 
 
 class Exchange(Http2Stream):
@@ -156,13 +156,13 @@ class Http1:
         try:
             self._parser.feed_data(data)
         except httptools.HttpParserUpgrade:
-            self._end(400, b"no protocol to upgrade to is spoken here\n")
+            self._end(400, b"protocol upgrade is not supported\n")
         except httptools.HttpParserError as error:
             cause = error.__context__
             if isinstance(cause, HeadError):
                 self._end(cause.status, f"{cause}\n".encode())
             else:
-                self._end(400, b"that is no HTTP\n")
+                self._end(400, b"malformed HTTP request\n")
         if self._head_bytes > _MAX_HEAD:
             self._end(431, b"the head of the request is too large\n")
 
@@ -205,16 +205,16 @@ class Http1:
 
     def on_message_complete(self) -> None:
         self._is_in_head = True
-        assert self._parser is not None, "it is what calls this"
+        assert self._parser is not None, "only the parser calls this"
         if self._requests.qsize() >= _MAX_WAITING or self._queued_bytes > self._max_body:
-            raise HeadError(503, "too many requests wait for their responses")
+            raise HeadError(503, "too many pipelined requests")
         method, target = self._parser.get_method().decode("latin-1"), self._target.decode("latin-1")
         request = _request(self._connection, method, target, self._headers, bytes(self._body))
         self._target, self._fields, self._headers, self._body = b"", [], {}, bytearray()
         self._queued_bytes += request.memory()
         self._requests.put_nowait((request, self._parser.should_keep_alive()))
 
-    # -- Answers
+    # -- Responses
 
     def _end(self, status: int, reason: bytes) -> None:
         """Rejects a request that has not been read completely."""
@@ -227,7 +227,7 @@ class Http1:
         transport = self._connection.transport
         transport.write(reason)
         if transport.can_write_eof():
-            # Closing a socket with unread bytes resets the connection, and the client might lose the answer.
+            # Closing a socket with unread bytes resets the connection, and the client might lose the response.
             transport.write_eof()
             asyncio.get_running_loop().call_later(_LINGER_SECONDS, self._connection.close)
         else:

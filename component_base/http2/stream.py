@@ -23,14 +23,14 @@ class Http2Stream:
     def __init__(self, stream_id: int, window: int) -> None:
         self.id = stream_id
         self.window = window
-        #: What has arrived of the next message.
+        #: The bytes received so far of the next message.
         self.begun = bytearray()
         self.messages: deque[bytes] = deque()
         self.ended = False
         self.uncredited = 0
         #: Estimated bytes of the headers that it keeps; only known on unauthenticated connections.
         self.head_memory = 0
-        #: Whether the reader of a plain stream has enough to do.
+        #: Whether window updates are withheld because the reader of a non-gRPC stream is behind.
         self.is_held = False
         self.unsent: deque[memoryview] = deque()
         self.tail = b""

@@ -16,7 +16,7 @@ from component_base.metric_types import Counter
 #: Each takes up to 70 KB for its socket, TLS and parser, which `MAX_BYTES` does not include.
 MAX_CONNECTIONS: Final = 256
 MAX_BYTES: Final = 12 << 20
-#: The part of one core. It must stay well below the load at which the apiserver starts another worker.
+#: A fraction of one core. It must stay well below the load at which the apiserver starts another worker.
 CPU_SHARE: Final = 0.4
 #: CPU seconds that can be saved up and used at full speed.
 CPU_BURST: Final = 0.5
@@ -42,7 +42,10 @@ class Client(Protocol):
         """Estimates the memory that it holds now."""
 
     def check_certificate(self) -> bool:
-        """Authenticates the connection if it has a valid client certificate and no request yet; returns whether."""
+        """Authenticates the connection if it has a valid client certificate and no request yet.
+
+        Returns True if authenticated.
+        """
 
     def evict(self, budget: str) -> None:
         """Closes the connection, cancels its requests and calls `Budget.release`."""
@@ -68,7 +71,7 @@ class CpuBucket:
 
 
 class Budget:
-    """Use `current_budget`: listeners on the same event loop share one."""
+    """The resource budget of all unauthenticated clients on one event loop. Get it with `current_budget`."""
 
     def __init__(self, now: float) -> None:
         self._cpu = CpuBucket(CPU_SHARE, now)

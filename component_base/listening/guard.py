@@ -20,7 +20,7 @@ from component_base.listening.budget import EVICTIONS, CpuBucket, Job, current_b
 log = logging.getLogger(__name__)
 Result = TypeVar("Result")
 
-#: Limits of one connection: memory, and the part of one core.
+#: Per-connection limits: memory, and a fraction of one core.
 MAX_CONNECTION_BYTES: Final = 8 << 20
 CONNECTION_CPU_SHARE: Final = 0.2
 #: The estimated memory of a request's task and objects, without its head and body.

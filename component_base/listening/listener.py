@@ -15,7 +15,7 @@ from component_base.tasks import spawn
 
 log = logging.getLogger(__name__)
 
-#: So many new connections may wait to be accepted.
+#: The length of the accept queue.
 BACKLOG = 1024
 #: A TLS client has so long to authenticate before a new connection can take its place, unless its address floods.
 GRACE_SECONDS = 3.0
@@ -93,7 +93,7 @@ class Listener:
             except (BlockingIOError, ConnectionError):
                 continue
             except OSError as error:  # such as too many open files
-                log.warning("cannot accept connections, again in a second: %s", error)
+                log.warning("cannot accept connections, retrying in 1s: %s", error)
                 await self._pause(1.0)
 
     async def _pause(self, seconds: float) -> None:

@@ -10,9 +10,9 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
-#: The most plain bytes in a record (RFC 8446, 5.1).
+#: The maximum plaintext size of a TLS record (RFC 8446, 5.1).
 RECORD = 16 * 1024
-#: So many records share a system call. The client decrypts them while the next ones are encrypted.
+#: Records per system call. The client decrypts them while the next ones are encrypted.
 TOGETHER = 4
 #: How long a client may take for the handshake, and to read the rest after `close`. The event loop has the same limits.
 HANDSHAKE_SECONDS, CLOSING_SECONDS = 60.0, 30.0
@@ -20,7 +20,10 @@ _NO_TLS = b"HTTP/1.0 400 Bad Request\r\n\r\nThis port speaks HTTPS: begin the UR
 
 
 class TlsConnection(asyncio.Protocol, asyncio.Transport):
-    """A server-side TLS transport. After the handshake, `protocols` gets the ALPN protocol, if any (RFC 7301)."""
+    """A server-side TLS transport.
+
+    After the handshake, `protocol_factory` gets the ALPN protocol, if any (RFC 7301).
+    """
 
     def __init__(self, context: ssl.SSLContext, protocols: Callable[[str | None], asyncio.Protocol]) -> None:
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
@@ -53,7 +56,7 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
                 has_ended = True
                 if error.reason == "HTTP_REQUEST":  # OpenSSL knows GET, HEAD, POST and PUT
                     self._plain.write(_NO_TLS)
-            # Answers to key updates go with the next data (RFC 8446, 4.6.3), but must not pile up.
+            # Responses to key updates go with the next data (RFC 8446, 4.6.3), but must not pile up.
             # In TLS 1.2, OpenSSL has refused to renegotiate, after which Go closes, too.
             if (unsent := self._outgoing.pending) and (unsent > RECORD or self._tls.version() != "TLSv1.3"):
                 has_ended = True
@@ -80,7 +83,7 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
 
     def connection_lost(self, error: Exception | None) -> None:
         self._timer.cancel()
-        protocol, self._protocol = self._protocol, None  # the two must not wait for the garbage collector
+        protocol, self._protocol = self._protocol, None  # breaks the reference cycle
         if protocol is not None:
             # A client that has gone answers close_notify with a reset, for which a stream would drop its unread data.
             protocol.connection_lost(None if self._is_closed else error)

@@ -71,7 +71,7 @@ class PolicyStatusController(ImperativeController):
         return warnings(policy, kinds.items(), params, known)
 
     async def _read(self, path: str) -> Obj:
-        """Empty if the group does not exist."""
+        """Fetches a discovery or OpenAPI document. Returns {} on 403 or 404."""
         with tolerate(403, 404):
             return json.loads(await self._client.get_bytes(path))
         return {}

@@ -14,7 +14,7 @@ Kind = tuple[str, str, str]
 
 
 def named_resources(policy: Obj) -> list[tuple[str, str, str]]:
-    """(group, version, plural) of all resources that the rules name without wildcards, except subresources."""
+    """Returns (group, version, plural) of the resources that the rules name without wildcards, except subresources."""
     found: list[tuple[str, str, str]] = []
     rules = ((policy["spec"].get("matchConstraints") or {}).get("resourceRules")) or ()
     for rule in rules:
@@ -32,7 +32,7 @@ def named_resources(policy: Obj) -> list[tuple[str, str, str]]:
 
 
 def warnings(policy: Obj, kinds: Iterable[tuple[Kind, Type]], params: Type | None, known: SchemaTypes) -> list[Obj]:
-    """The contents of `status.typeChecking.expressionWarnings`. `params`: the type of the parameters, if known."""
+    """Returns the contents of `status.typeChecking.expressionWarnings`. `params` is the type of paramKind, if known."""
     spec, checked = policy["spec"], sorted(kinds, key=lambda one: one[0])
     found: list[Obj] = []
     for index, validation in enumerate(spec.get("validations") or ()):
@@ -48,7 +48,7 @@ def warnings(policy: Obj, kinds: Iterable[tuple[Kind, Type]], params: Type | Non
 
 
 def _type_error(spec: Obj, text: str, what: Type, params: Type | None, known: SchemaTypes) -> str:
-    """Why an expression cannot be correct for objects of a type, "" if it can."""
+    """Returns the type error of an expression for an object type, or "" if there is none."""
     if not text:
         return ""
     variables: dict[str, Type] = {}

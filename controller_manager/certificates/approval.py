@@ -31,7 +31,7 @@ SIGNERS = {
     "legacy-unknown": "kubernetes.io/legacy-unknown",
 }
 COLLECTION = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
-#: Our addition: upstream leaves serving certificates to people, since it does not check the addresses in them.
+#: A skiff extension: upstream requires manual approval of serving certificates, since it does not validate their SANs.
 SELF_SERVING = "selfnodeserving"
 SERVING_TIMEOUT_SECONDS = 60.0
 RECHECK_SECONDS = 10.0
@@ -48,7 +48,7 @@ DECIDED = ("Approved", "Denied")
 def approval_subresources(csr: CertificateSigningRequest) -> list[tuple[str, str]]:
     """Returns the (subresource, approval message) pairs to authorize for a CSR; the first allowed pair approves it."""
     subject, spec = subjects.subject_of(csr.spec.request), csr.spec
-    # An invalid name is never taken and cannot be revoked, and in a URL it could stand for another Node.
+    # An invalid node name never counts as in use and cannot be revoked, and in a URL it could refer to another Node.
     if subject is None or dns1123_subdomain(subject.node_name):
         return []
     found, template = [], "Auto approving {} certificate after SubjectAccessReview."
@@ -100,16 +100,16 @@ class ApprovalController(ImperativeController):
                 age = now - timestamps.parse_or(csr.metadata.creationTimestamp, 0.0)
                 if age < SERVING_TIMEOUT_SECONDS:
                     return SERVING_TIMEOUT_SECONDS / 20
-                log.warning("signing request %s is left to people: %s", key, denial)
+                log.warning("CSR %s needs manual approval: %s", key, denial)
                 return None
             if not await self._is_allowed(csr, subresource):
                 continue
             if subresource in RENEWALS and self._nodes.get(name) is None:
-                return RECHECK_SECONDS  # nobody keeps credentials alive without a visible Node
+                return RECHECK_SECONDS  # credentials are renewed only while the Node exists
             condition = {"type": "Approved", "reason": "AutoApproved", "message": message}
             if subresource in JOINS and self._is_taken(name) and node_group(name) not in csr.spec.groups:
                 if subresource == "nodeclient":
-                    return RECHECK_SECONDS  # the kubelet waits until the Node is deleted, or a person approves
+                    return RECHECK_SECONDS  # wait for the Node's deletion or manual approval
                 condition = {"type": "Denied", "reason": "NodeExists", "message": NAME_TAKEN.format(name=name)}
             await add_condition(self._client, csr.metadata, "approval", condition, now)
             return None
@@ -121,7 +121,7 @@ class ApprovalController(ImperativeController):
         return self._nodes.get(name) is not None or (settings is not None and f"version.{name}" in settings.data)
 
     async def _is_allowed(self, csr: CertificateSigningRequest, subresource: str) -> bool:
-        """Returns whether the requester may have this kind of certificate without approval by a person."""
+        """Returns whether a SubjectAccessReview allows auto-approval of this kind of certificate for the requester."""
         what = {"group": "certificates.k8s.io", "version": "*", "resource": "certificatesigningrequests"}
         attributes = {"verb": "create", **what, "subresource": subresource}
         user = {"user": csr.spec.username, "uid": csr.spec.uid, "groups": csr.spec.groups, "extra": csr.spec.extra}
@@ -131,9 +131,9 @@ class ApprovalController(ImperativeController):
         return bool((review.get("status") or {}).get("allowed"))
 
     async def _serving_denial(self, subject: subjects.Subject, name: str) -> str:
-        """ "" if the node requests only its own names."""
+        """Returns why a serving CSR cannot be auto-approved, or "" if the node requests only its own SANs."""
         node = await self._client.find(f"/api/v1/nodes/{name}")
-        return self._names.refusal(subject, node) if node is not None else f"there is no node {name}"
+        return self._names.refusal(subject, node) if node is not None else f"node {name} not found"
 
 
 #: Nodes cannot set this label themselves.
@@ -157,7 +157,7 @@ class ServingSanValidator:
         }
         wanted = {canonical_address(address) for address in subject.ips}
         if foreign := [*({*subject.dns} - {name}), *(wanted - own)]:
-            return f"{sorted(foreign)[0]} is not known to be of node {name}"
+            return f"{sorted(foreign)[0]} is not a name or address of node {name}"
         if name == "localhost" or name.partition(".")[0] == "kubernetes" or "svc" in name.split("."):
             return f"{name} is a name of the apiserver or of a Service"
         owners: dict[str, str] = {}
@@ -174,7 +174,7 @@ class ServingSanValidator:
 
 
 def canonical_address(address: str) -> str:
-    """The canonical form of an IP address: ::ffff:10.0.0.1 is 10.0.0.1 for clients. Other names stay."""
+    """Returns the canonical form of an IP address, such as 10.0.0.1 for ::ffff:10.0.0.1. Hostnames are unchanged."""
     try:
         found = ip_address(address)
     except ValueError:

@@ -25,16 +25,23 @@ from kubeclient.runner import Controller, ImperativeController
 POD_REQUESTS = "/apis/certificates.k8s.io/v1/podcertificaterequests"
 MIN_SECONDS = 600
 DECISIONS = frozenset({"Approved", "Denied", "Failed"})
-#: How long requests are kept: issued or refused ones and others (upstream's csrcleaner), and those for pods. A kubelet
-#: has the certificate of a pod by then, or asks again.
+#: Retention of issued or denied CSRs, of pending CSRs (upstream's csrcleaner), and of PodCertificateRequests. By then a
+#: kubelet has fetched the pod's certificate, or requests a new one.
 DECIDED_SECONDS, PENDING_SECONDS, POD_SECONDS = 3600.0, 24 * 3600.0, 900.0
-#: What a certificate tells of its subject: name, serial number, place, organization. No uid: anybody could take one.
+#: Subject attributes copied to a certificate: common name, serial number, location, organization. Not the UID, which a
+#: requester could forge.
 ALLOWED_SUBJECT_OIDS = frozenset(f"2.5.4.{number}" for number in (3, 5, 6, 7, 8, 9, 10, 11, 17))
-NUMBERED = """server auth, client auth, code signing, email protection, ipsec end system, ipsec tunnel, ipsec user, \
-timestamping, ocsp signing"""
-#: The purposes among the usages, by their names in requests.
+#: OIDs of the extended key usages, by their names in `spec.usages`.
 PURPOSES = {
-    **{name: f"1.3.6.1.5.5.7.3.{number}" for number, name in enumerate(NUMBERED.split(", "), 1)},
+    "server auth": "1.3.6.1.5.5.7.3.1",
+    "client auth": "1.3.6.1.5.5.7.3.2",
+    "code signing": "1.3.6.1.5.5.7.3.3",
+    "email protection": "1.3.6.1.5.5.7.3.4",
+    "ipsec end system": "1.3.6.1.5.5.7.3.5",
+    "ipsec tunnel": "1.3.6.1.5.5.7.3.6",
+    "ipsec user": "1.3.6.1.5.5.7.3.7",
+    "timestamping": "1.3.6.1.5.5.7.3.8",
+    "ocsp signing": "1.3.6.1.5.5.7.3.9",
     "any": "2.5.29.37.0",
     "s/mime": "1.3.6.1.5.5.7.3.4",
     "microsoft sgc": "1.3.6.1.4.1.311.10.3.3",
@@ -52,7 +59,7 @@ def rejection_reason(csr: CertificateSigningRequest, subject: Subject) -> str:
     if signer == approval.KUBELET_SERVING_SIGNER and not is_node_serving(usages, subject):
         return "the request is not for a node's serving certificate"
     if signer == approval.CLIENT_SIGNER and set(usages) - {"key encipherment", "digital signature"} != {"client auth"}:
-        return "the usage must be client auth, and nothing beyond it"
+        return "invalid usages: only client auth is allowed"
     if any(map(revocations.is_generation, subject.organizations)):
         return "the signer sets the organization skiff:generation:N; leave it out of the request"
     return ""
@@ -70,7 +77,7 @@ class SigningController(ImperativeController):
         authorities: Mapping[str, CertificateAuthority],
         longest: float,
     ) -> None:
-        """`authorities` by signer; requests for other signers are ignored. Certificates live for `longest` seconds."""
+        """`signer_cas` maps signer names to CAs; CSRs for other signers are ignored. `max_duration` is in seconds."""
         self.followed = self._requests = informers.of(COLLECTION, CertificateSigningRequest)
         config_maps = f"/api/v1/namespaces/{revocations.NAMESPACE}/configmaps"
         self._revocations = informers.of(config_maps, ConfigMap, revocations.NAME)
@@ -136,9 +143,9 @@ class CsrCleaner(Controller):
         since, kept = timestamps.parse_or(found.metadata.creationTimestamp, now), PENDING_SECONDS
         if self._requests.path == POD_REQUESTS:
             kept = POD_SECONDS
-        elif found.status.certificate:  # whoever asked for it still has to fetch it
+        elif found.status.certificate:  # the requester still has to fetch it
             since, kept = self._issued.setdefault(key, now), DECIDED_SECONDS
-        elif decided is not None:  # after the approval, people may sign it themselves
+        elif decided is not None:  # an approved CSR may still be signed manually
             since = timestamps.parse_or(decided.lastUpdateTime, now)
             kept = PENDING_SECONDS if decided.type == "Approved" else DECIDED_SECONDS
         left = since + kept - now

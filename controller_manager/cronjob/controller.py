@@ -107,7 +107,7 @@ class _Reconciliation:
             body = msgspec.to_builtins(self.status)
             body["active"] = body["active"] or None
             work.append([merge_status(cronjob.metadata.path(COLLECTION), body, cronjob.metadata.resourceVersion)])
-        # If a quota refuses the new Job, the old ones must go nevertheless.
+        # Old Jobs must be deleted even if a ResourceQuota denies the new one.
         return Plan(requeue_after=again, apart=[[*work, self.events], [self.removals]])
 
     def _note(self, type: str, reason: str, message: str) -> None:
@@ -129,7 +129,7 @@ class _Reconciliation:
             self._note("Warning", "UnparseableSchedule", f'unparseable schedule: "{spec.schedule}" : {error}')
             return DueRun()
         owed = due(self.found, schedule, zone, self.now)
-        if "TZ" in spec.schedule:  # refused today, but older versions have stored such schedules
+        if "TZ" in spec.schedule:  # rejected by validation, but older versions stored such schedules
             self._note("Warning", "UnsupportedSchedule", UNSUPPORTED.format(spec.schedule))
         if owed == DueRun():  # `0 0 31 2 *` is valid, but there is no such day
             reason = "time difference between two schedules is less than 1 second"
@@ -175,7 +175,10 @@ class _Reconciliation:
         return [*work, [Create(path, body, exists_is_fine=True, announce=announce)]]
 
     def _status(self) -> CronJobStatus:
-        """Also notes events about changes. Jobs of users are not active, and those in `removals` go without a word."""
+        """Computes the status and records events for changes.
+
+        Manually created Jobs are not listed as active, and Jobs in `deletions` are dropped without an event.
+        """
         old, removed = self.found.status, {action.uid for action in self.removals}
         known = {each.uid: each for each in old.active if each.uid not in removed}
         active: list[JobReference] = []
@@ -184,7 +187,7 @@ class _Reconciliation:
             meta, end = job.metadata, job.status.finished
             if end is None:
                 if SCHEDULED in meta.annotations:
-                    if meta.deletionTimestamp is None or meta.uid in known:  # a replaced one is not active as it ends
+                    if meta.deletionTimestamp is None or meta.uid in known:  # skips replaced, terminating Jobs
                         version = meta.resourceVersion
                         new = JobReference("Job", meta.namespace, meta.name, meta.uid, "batch/v1", version)
                         active.append(known.get(meta.uid) or new)

@@ -40,7 +40,7 @@ class CronJob(Struct, frozen=True):
     status: CronJobStatus = CronJobStatus()
 
 
-#: Clocks of different machines differ, and a little late is better than too early.
+#: Seconds added to the requeue delay to allow for clock skew: slightly late is better than too early.
 MARGIN = 0.1
 MAX_MISSED_RUNS = 100
 
@@ -49,8 +49,8 @@ MAX_MISSED_RUNS = 100
 class DueRun:
     """The result of evaluating a CronJob's schedule.
 
-    `at` is the latest scheduled time without a Job, `again` the seconds until the next. `too_many` means that enough
-    runs were missed for a warning.
+    `scheduled_time` is the latest scheduled time without a Job, `requeue_after` the seconds until the next.
+    `too_many_missed` means that enough runs were missed for a warning.
     """
 
     at: float | None = None
@@ -75,6 +75,7 @@ def zone_of(cronjob: CronJob) -> tzinfo:
 
 
 def due(cronjob: CronJob, schedule: cron.Schedule, zone: tzinfo, now: float) -> DueRun:
+    """Returns the run that is due at `now`, if any, and the delay until the next one."""
     created = timestamps.parse_or(cronjob.metadata.creationTimestamp, now)
     since = timestamps.parse_or(cronjob.status.lastScheduleTime, created)
     if since > now + 86400:  # the clock was wrong by days or years, and upstream would wait for so long
@@ -92,7 +93,7 @@ def due(cronjob: CronJob, schedule: cron.Schedule, zone: tzinfo, now: float) -> 
 
 
 def latest(schedule: cron.Schedule, zone: tzinfo, since: float, now: float) -> tuple[float | None, int]:
-    """The latest scheduled time after `since` and not after `now`, and approximately how many there were."""
+    """Returns the latest scheduled time in (`since`, `now`], and approximately how many scheduled times that has."""
     first = schedule.next(since, zone)
     if first is None or first > now:
         return None, 0

@@ -2,7 +2,7 @@
 
 - Each node that matches the template's node name, selector and affinity, and whose taints the pod tolerates, needs one
   pod. With an untolerated NoSchedule taint a pod may stay, but it counts as misscheduled and gets no successor.
-- First, missing pods are made and surplus, finished and unwanted ones deleted. If that leaves nothing to do, old pods
+- First, missing pods are created and excess, finished and misscheduled ones deleted. If there are none, old pods
   are replaced: deleted first (maxUnavailable), or only when their successors are available (maxSurge).
 - A pod that fails on a node again and again is replaced with growing delays.
 """
@@ -23,7 +23,7 @@ from kubeclient.runner import Controller
 COLLECTION, PODS = "/apis/apps/v1/daemonsets", "/api/v1/pods"
 #: The most creations or deletions in one plan, as in upstream.
 BURST = 250
-#: If pods fail on a node, each new one waits longer.
+#: Exponential backoff, in seconds, for pods that keep failing on a node.
 FIRST_DELAY, MAX_DELAY = 1.0, 900.0
 
 
@@ -39,13 +39,13 @@ class DaemonSetController(Controller):
         self._revisions = informers.of(history.COLLECTION, history.ControllerRevision)
         self._pods.add_index("controller", by_controller)
         self._revisions.add_index("controller", by_controller)
-        #: (owner, node) -> (when its failed pod may be deleted, the present delay).
+        #: (DaemonSet UID, node) -> (when its failed pod may be deleted, the current backoff).
         self._failing: dict[tuple[str, str], tuple[float, float]] = {}
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
         self._sets.add_key_handler(enqueue)
         enqueue_owners(self._pods, self._sets, "DaemonSet", enqueue)
-        # A revision that somebody adds stays until there is other work, as upstream's conformance suite expects.
+        # A newly added revision does not trigger a sync, as upstream's conformance suite expects.
         enqueue_owners(self._revisions, self._sets, "DaemonSet", enqueue, new_ones=False)
 
         def on_node(old: Node | None, new: Node | None) -> None:
@@ -54,7 +54,8 @@ class DaemonSetController(Controller):
             for key, found in self._sets.items():
                 spec = placement.pod_spec(found)
                 is_now, was = placement.fit(spec, new), placement.fit(spec, old) if old is not None else (False, False)
-                # That a pod may stay, but would not be made again, is counted with the next change, as upstream does.
+                # As in upstream, a pod that may keep running but would not be scheduled again is counted at the next
+                # sync.
                 if is_now != was and (is_now != (False, True) or found.status.numberMisscheduled):
                     enqueue(key)
 
@@ -71,11 +72,11 @@ class DaemonSetController(Controller):
         revisions, claims = claim(
             owner, selector, owned_and_orphans(self._revisions, daemonset.metadata), history.COLLECTION
         )
-        if claims:  # one of them may be the present revision
+        if claims:  # an adopted revision may be the current one
             return Plan([[*pod_claims, *claims]])
         collisions = daemonset.status.collisionCount
         past = history.record(owner, daemonset.spec.template, revisions, self._revisions, collisions, HASH_LABEL)
-        # Labels pods of a revision that equals the current one as the current one's: they stay when the other goes.
+        # Relabel pods of duplicates of the current revision, so that they are kept when the duplicates are deleted.
         if moved := [pod.metadata for pod in pods if pod.metadata.labels.get(HASH_LABEL) in past.twins]:
             labels = {HASH_LABEL: past.hash}
             changes = [Patch(one.path(PODS), {"metadata": {"uid": one.uid, "labels": labels}}) for one in moved]
@@ -96,7 +97,7 @@ class DaemonSetController(Controller):
         return Plan(batches, soonest(again, next_available(pods, daemonset.spec.minReadySeconds, now)))
 
     def _places(self, found: DaemonSet, pods: Sequence[Pod]) -> tuple[list[NodePods], list[Pod]]:
-        """All nodes with their pods, and the pods that wait for a node that no longer exists."""
+        """Returns all nodes with their pods, and the unscheduled pods whose node no longer exists."""
         spec = placement.pod_spec(found)
         by_node: dict[str, list[Pod]] = {}
         for pod in pods:
@@ -132,7 +133,7 @@ class DaemonSetController(Controller):
         return actions, again
 
     def _wait(self, uid: str, pod: Pod, now: float) -> float:
-        """Seconds until a failed pod may be deleted."""
+        """Returns the seconds until a failed pod may be deleted. If that is 0, doubles the backoff."""
         at = (uid, node_of(pod))
         self._failing = {key: each for key, each in self._failing.items() if now <= each[0] + 2 * MAX_DELAY}
         due, delay = self._failing.get(at, (0.0, 0.0))

@@ -1,4 +1,4 @@
-"""On which nodes a DaemonSet needs pods, and the pod for one node.
+"""Decides which nodes should run a daemon pod, and builds the pod for a node.
 
 The scheduler binds the pod; a node affinity with the node's name selects the node.
 """
@@ -71,7 +71,7 @@ def template_of(found: DaemonSet) -> Obj:
     spec = template.get("spec") or {}
     wanted = [*_TOLERATED, _NETWORK] if spec.get("hostNetwork") else _TOLERATED
     added = [{"key": key, "operator": "Exists", "effect": effect} for key, effect in wanted]
-    # Daemon pods stay for ever: one of these in the template loses its tolerationSeconds.
+    # Daemon pods tolerate these taints forever: a matching toleration in the template loses its tolerationSeconds.
     given = [{**one, "tolerationSeconds": None} for one in added]
     own = [t for t in spec.get("tolerations") or () if {**t, "tolerationSeconds": None} not in given]
     return {**template, "spec": {**spec, "tolerations": [*own, *added]}}
@@ -95,7 +95,7 @@ def fit(spec: PodSpec, node: Node) -> tuple[bool, bool]:
 
 
 def node_of(pod: Pod) -> str:
-    """The node on which the pod runs or will run."""
+    """Returns the name of the node on which the pod runs or will run, or ""."""
     if pod.spec.nodeName:
         return pod.spec.nodeName
     affinity = pod.spec.affinity.nodeAffinity if pod.spec.affinity else None

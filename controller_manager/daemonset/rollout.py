@@ -1,4 +1,4 @@
-"""A DaemonSet's next steps: missing pods are created, unwanted ones removed, and those of an old template replaced."""
+"""Computes a DaemonSet's next step: creates missing pods, deletes excess pods and replaces outdated ones."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -70,7 +70,7 @@ def moves(view: DaemonRollout, nodes: Sequence[NodePods]) -> PodChanges:
             running = sorted((pod for pod in alive if not pod.is_terminal), key=view.order)
             result.delete += _too_many(view, running, surges)
             if surges and node.wanted and not alive:
-                result.create_on.append(node.node)  # beside the one that ends
+                result.create_on.append(node.node)  # alongside the terminating pod
         else:
             result.delete += alive
     return result
@@ -100,7 +100,7 @@ def roll(view: DaemonRollout, nodes: Sequence[NodePods]) -> PodChanges:
     for node in relevant:
         pods = [pod for pod in node.pods if not pod.is_terminal]
         if len(pods) != 1:
-            unavailable += 1  # the steps above replace it
+            unavailable += 1  # `compute_pod_changes` handles this node
             continue
         pod = pods[0]
         gone = pod.metadata.deletionTimestamp is not None
@@ -110,7 +110,7 @@ def roll(view: DaemonRollout, nodes: Sequence[NodePods]) -> PodChanges:
                 broken.append(pod)
         elif not view.is_new(pod):
             serving.append(pod)
-    limit = scaled(view.bounds.maxUnavailable, desired, round_up=True) or 1  # or the roll-out could not begin
+    limit = scaled(view.bounds.maxUnavailable, desired, round_up=True) or 1  # 0 would block the rollout
     room = max(limit - unavailable, 0)
     return PodChanges(delete=[*broken, *serving[:room]])
 
@@ -125,7 +125,7 @@ def _roll_with_surge(view: DaemonRollout, nodes: Sequence[NodePods], surge: int,
         old = [pod for pod in alive if not view.is_new(pod)]
         new = [pod for pod in alive if view.is_new(pod)]
         if len(old) > 1 or len(new) > 1:
-            surging += 1  # the steps above remove one
+            surging += 1  # `compute_pod_changes` deletes the duplicate
             continue
         available += any(view.available(pod) for pod in old or new)
         if not old:
@@ -141,7 +141,7 @@ def _roll_with_surge(view: DaemonRollout, nodes: Sequence[NodePods], surge: int,
         else:  # the node no longer fits, but the pod may stay
             (leaving if is_serving else result.delete).append(old[0])
     result.create_on += serving[: max(surge - surging, 0)]
-    # Only when enough others are available.
+    # Misscheduled pods are deleted only when enough other pods are available.
     result.delete += leaving[: max(available - desired, 0)]
     return result
 

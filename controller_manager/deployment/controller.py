@@ -3,12 +3,12 @@ pkg/controller/deployment).
 
 - The ReplicaSet of the current template always follows the Deployment in its annotations, minReadySeconds and revision
   (one more than all others).
-- While the Deployment is paused, or its `replicas` differ from the number noted in a ReplicaSet with pods, nothing is
+- While the Deployment is paused, or its `replicas` differ from the annotation of a ReplicaSet with pods, nothing is
   rolled out: the only ReplicaSet with pods gets the new size (without any, the newest), or several share the change.
 - Otherwise a missing ReplicaSet is created, and pods move to it within the bounds of the strategy.
-- Old, empty ReplicaSets beyond revisionHistoryLimit go when a roll-out is complete or the Deployment is paused.
+- Old, empty ReplicaSets beyond revisionHistoryLimit are deleted when a rollout is complete or the Deployment is paused.
 - Progress is evaluated during roll-outs only. A Deployment that is paused, resized or deleted keeps its condition
-  Progressing, apart from the notes "paused" and "resumed".
+  Progressing, except for the reasons DeploymentPaused and DeploymentResumed.
 """
 
 from collections.abc import Callable, Sequence
@@ -95,7 +95,7 @@ class _Reconciliation:
         if deployment.spec.selector.is_empty:
             note = "This deployment is selecting all pods. A non-empty selector is required."
             return Plan([[Event(self.owner.event_reference(), "Warning", "SelectingAll", note)]])
-        if self.claims:  # one of them may have the current template
+        if self.claims:  # an adopted ReplicaSet may have the current template
             return Plan([self.claims])
         if deployment.metadata.deletionTimestamp is not None:
             return Plan([*self._follow(), *self._status(in_progress=False)])
@@ -134,7 +134,7 @@ class _Reconciliation:
         return []
 
     def _resized(self) -> list[Sequence[Action]]:
-        """For a changed `replicas` or a paused Deployment: only changes sizes, and creates no ReplicaSet."""
+        """Scales the existing ReplicaSets of a rescaled or paused Deployment, without creating one."""
         active = [rs for rs in self.sets if rs.spec.replicas > 0]
         wanted = self.deployment.spec.replicas
         if len(active) <= 1:
@@ -150,7 +150,7 @@ class _Reconciliation:
         return self._scale(rollout.proportional(self.deployment, self.sets))
 
     def _create(self, refusal: StatusError | None) -> list[Sequence[Action]]:
-        """Plans the new ReplicaSet. `refusal` is the API error of the previous attempt."""
+        """Plans the new ReplicaSet. `last_error` is the API error of the previous attempt."""
         deployment, revision = self.deployment, revisions.next_revision(self.old)
         size = rollout.scale_up_target(deployment, 0, self.old)
         body = revisions.new_replica_set(deployment, revision, size, self.most)
@@ -171,7 +171,7 @@ class _Reconciliation:
         return [*steps, *self._note_revision(revision)]
 
     def _follow(self) -> list[Sequence[Action]]:
-        """What the current ReplicaSet takes over from the Deployment, and the Deployment from it."""
+        """Copies annotations and minReadySeconds to the current ReplicaSet, and its revision to the Deployment."""
         if self.current is None:
             return []
         meta, revision = self.current.metadata, revisions.next_revision(self.old)
@@ -202,16 +202,20 @@ class _Reconciliation:
         return [merge_status(self.path, {"conditions": conditions.to_json(noted)})]
 
     def _pause_note(self) -> list[Action]:
-        """Tells in the condition Progressing that a roll-out is paused or resumed: its deadline does not run then."""
+        """Sets the Progressing condition on pause and resume. The progress deadline does not run while paused."""
         shown, is_paused = condition(self.deployment.status.conditions, "Progressing"), self.deployment.spec.paused
         reason = shown.reason if shown is not None else ""
         if reason == status.TIMED_OUT or is_paused == (reason == "DeploymentPaused"):
             return []
-        state = "paused" if is_paused else "resumed"
-        return self._note_progress(f"Deployment{state.capitalize()}", f"Deployment is {state}")
+        if is_paused:
+            return self._note_progress("DeploymentPaused", "Deployment is paused")
+        return self._note_progress("DeploymentResumed", "Deployment is resumed")
 
     def _scale(self, *stages: dict[str, int]) -> list[Sequence[Action]]:
-        """Writes sizes of ReplicaSets and their notes about the Deployment's. Upstream writes and tells each stage."""
+        """Scales ReplicaSets and updates their replica annotations.
+
+        As in upstream, each stage has its own patches and events.
+        """
         by_name = {rs.metadata.name: rs for rs in self.sets}
         replicas = self.deployment.spec.replicas
         notes = {revisions.DESIRED: str(replicas), revisions.MAXIMUM: str(self.most)}
@@ -224,7 +228,7 @@ class _Reconciliation:
             steps.append([Patch(f"{self.set_path}/{name}", {"metadata": meta, "spec": {"replicas": size}}, MERGE)])
             if rs.spec.replicas != size:
                 steps.append([self._scaled_event(name, size, rs.spec.replicas)])
-            changed = replace(rs.metadata, resourceVersion="")  # a later stage need not know it
+            changed = replace(rs.metadata, resourceVersion="")  # later stages need no precondition
             by_name[name] = replace(rs, metadata=changed, spec=replace(rs.spec, replicas=size))
         return steps
 

@@ -35,7 +35,7 @@ def revision_of(annotations: dict[str, str]) -> int:
 
 
 def split(deployment: Deployment, sets: Sequence[ReplicaSet]) -> tuple[ReplicaSet | None, list[ReplicaSet]]:
-    """The ReplicaSet of the current template (if there are two, the oldest), and the others, oldest first."""
+    """Returns the (oldest) ReplicaSet with the current template, and all others, oldest first."""
     wanted = canonical(deployment.spec.template)
     ordered = sorted(sets, key=lambda rs: (rs.metadata.creationTimestamp or "", rs.metadata.name))
     current = next((rs for rs in ordered if canonical(rs.spec.template) == wanted), None)
@@ -63,7 +63,7 @@ def annotations_for(deployment: Deployment, existing: dict[str, str], revision: 
 
 
 def new_replica_set(deployment: Deployment, revision: int, replicas: int, maximum: int) -> Obj:
-    """The ReplicaSet to create for the current template."""
+    """Builds the ReplicaSet for the Deployment's current template."""
     template = decoded(deployment.spec.template)
     # The collision count is part of the hash, so that a new name can be found after a collision.
     count = deployment.status.collisionCount
@@ -84,7 +84,7 @@ def new_replica_set(deployment: Deployment, revision: int, replicas: int, maximu
 
 
 def surplus_history(old: Sequence[ReplicaSet], limit: int | None) -> list[ReplicaSet]:
-    """Old, empty ReplicaSets beyond `revisionHistoryLimit`, oldest revision first."""
+    """Returns the old, empty ReplicaSets beyond `revisionHistoryLimit`, oldest revision first."""
     old = [rs for rs in old if rs.metadata.deletionTimestamp is None]
     if limit is None or len(old) <= limit:
         return []

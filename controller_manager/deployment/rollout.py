@@ -20,7 +20,7 @@ def bounds(deployment: Deployment) -> tuple[int, int]:
     surge = scaled(rolling.maxSurge, replicas, round_up=True)
     unavailable = scaled(rolling.maxUnavailable, replicas, round_up=False)
     if surge == 0 and unavailable == 0:
-        unavailable = 1  # neither may be zero, or the roll-out could not take its first step
+        unavailable = 1  # with both at zero, the rollout could not start
     return max(replicas - unavailable, 0), replicas + surge
 
 
@@ -46,7 +46,7 @@ def scale_down_targets(
 
 
 def _less(sizes: dict[str, int], most: dict[str, int], room: int) -> dict[str, int]:
-    """The sizes that change if `room` pods go, of each set no more than `most`."""
+    """Removes `count` pods, at most `limits[name]` per ReplicaSet. Returns the sizes that change."""
     found = {}
     for name, size in sizes.items():
         if (cut := min(most[name], room)) > 0:
@@ -84,6 +84,7 @@ def proportional(deployment: Deployment, sets: Sequence[ReplicaSet]) -> dict[str
 
 
 def fair_share(deployment: Deployment, rs: ReplicaSet, allowed: int, to_add: int, left: int) -> int:
+    """Returns a ReplicaSet's share of a scale change of `to_add` replicas, of which `remaining` are unassigned."""
     if deployment.spec.replicas == 0:
         return -rs.spec.replicas
     # If the annotation with the last size is missing, use the present number of replicas.

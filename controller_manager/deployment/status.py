@@ -105,9 +105,9 @@ def _with_progress(
 
 
 def _updated(known: Sequence[Condition], new: Condition, now: float, touch: bool = False) -> list[Condition]:
-    """`known` with `new` in place of the condition of its type, at the end.
+    """Returns `existing` with the condition of that type removed and `new` appended.
 
-    Nothing changes if status and reason are the same, unless `touch` is set.
+    Nothing changes if status and reason are the same, unless `force` is set.
     """
     when = timestamps.format(now)
     old = condition(known, new.type)

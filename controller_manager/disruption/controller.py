@@ -48,7 +48,7 @@ class DisruptionController(Controller):
             ("apps", "StatefulSet"): informers.of("/apis/apps/v1/statefulsets", StatefulSet),
             ("", "ReplicationController"): informers.of("/api/v1/replicationcontrollers", ReplicationController),
         }
-        #: The other controllers of a budget's pods by uid: their sizes, or why they are unknown.
+        #: PDB key -> UID of a custom controller of its pods -> replica count, or an error message.
         self._sizes: dict[str, dict[str, int | str]] = {}
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
@@ -101,7 +101,7 @@ class DisruptionController(Controller):
         self._sizes[key] = sizes
 
     async def _ask(self, pod: Pod, owner: OwnerReference) -> int | str:
-        """The size of a controller, or why it is unknown."""
+        """Reads a controller's scale subresource. Returns the replica count, or an error message."""
         group = owner.apiVersion.rpartition("/")[0]
         lost = f'found no controllers for pod "{pod.metadata.name}"'
         try:
@@ -113,7 +113,7 @@ class DisruptionController(Controller):
                 return lost if "scale" in resource.subresources else f"{what} does not implement the scale subresource"
         except LookupError:
             return f'no matches for kind "{owner.kind}" in version "{owner.apiVersion}"'
-        except StatusError as error:  # not its text: each new one would be written, and bring another round
+        except StatusError as error:  # omit the error text: each new text would trigger another sync
             return f'the scale of {owner.kind} "{owner.name}" cannot be read: {error.code} {error.reason}'
         return int(scale["spec"].get("replicas") or 0) if scale["metadata"].get("uid") == owner.uid else lost
 
@@ -128,7 +128,7 @@ class DisruptionController(Controller):
         return [pod for pod in nearby if budget.covers(pod.metadata.labels)]
 
     def _known_size(self, pod: Pod, owner: OwnerReference) -> tuple[str, int] | None:
-        """The uid and size of a built-in controller."""
+        """Returns the UID and replica count of a built-in controller, or None if it is not in the cache."""
         informer = self._sized.get((owner.apiVersion.rpartition("/")[0], owner.kind))
         found = informer.get(f"{pod.metadata.namespace}/{owner.name}") if informer is not None else None
         if found is None or found.metadata.uid != owner.uid:
@@ -142,7 +142,7 @@ class DisruptionController(Controller):
         return owner.uid, found.spec.replicas
 
     def _judge(self, pod: Pod, now: float) -> Plan:
-        """Warns of several budgets, since then nobody can evict the pod; takes away the mark of an old eviction."""
+        """Warns if several PDBs match a pod, which blocks eviction, and clears a stale DisruptionTarget condition."""
         meta, events = pod.metadata, []
         if len(budgets := self._covering(pod)) > 1:
             text = f'Pod "{meta.namespace}"/"{meta.name}" matches multiple PodDisruptionBudgets.  '
@@ -160,7 +160,7 @@ class DisruptionController(Controller):
 
 
 def _stale_disruption_condition(pod: Pod) -> Condition | None:
-    """The condition of an eviction on a pod that nobody has deleted; conditions set by kubelets stay."""
+    """Returns the DisruptionTarget condition of a pod that is still active, unless a kubelet set it."""
     mark = condition(pod.status.conditions, "DisruptionTarget")
     if mark is None or mark.status != "True" or mark.reason == "TerminationByKubelet":
         return None
@@ -199,7 +199,7 @@ def _change(budget: Budget, health: BudgetHealth, now: float) -> list[Action]:
 
 
 def _failed(budget: Budget, reference: dict[str, Any], message: str, now: float) -> Plan:
-    """While the required number is unknown, nothing may be evicted."""
+    """Plans a status that allows no disruptions, for when the expected pod count is unknown."""
     marked = _marked(budget, "False", "SyncFailed", message, budget.status.observedGeneration, now)
     text = f"Failed to calculate the number of expected pods: {message}"
     event = Event(reference, "Warning", "CalculateExpectedPodCountFailed", text)

@@ -39,7 +39,7 @@ class Budget(Struct, frozen=True):
 #: An accepted eviction whose pod was not deleted after this time no longer counts.
 DELETION_TIMEOUT = 120.0
 
-#: The uid of a pod's controller and the number of pods it wants. Raises ValueError if that is unknown.
+#: Returns the UID and desired replica count of a pod's controller. Raises ValueError if unknown.
 Scale = Callable[[Pod], tuple[str, int]]
 
 
@@ -82,6 +82,7 @@ def assess(budget: Budget, pods: Sequence[Pod], scale: Scale, now: float) -> Bud
 
 
 def _wanted(budget: Budget, pods: Sequence[Pod], scale: Scale) -> tuple[int, int, bool]:
+    """Returns (expectedPods, desiredHealthy, whether pods without a controller were ignored)."""
     least, most = budget.spec.minAvailable, budget.spec.maxUnavailable
     if most is None and isinstance(least, int):
         return len(pods), least, False

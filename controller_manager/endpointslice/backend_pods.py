@@ -56,13 +56,13 @@ def target(port: ServicePort, pod: Pod) -> int | None:
 
 
 def endpoint(service: Service, member: BackendPod, node: Node | None) -> Endpoint:
-    """The pod's entry in an EndpointSlice."""
+    """Builds the pod's entry in an EndpointSlice."""
     pod = member.pod
     serving = pod.is_ready
     terminating = pod.metadata.deletionTimestamp is not None
     ready = service.spec.publishNotReadyAddresses or (serving and not terminating)
     zone, distribution = node.metadata.labels.get(ZONE) if node is not None else None, service.spec.trafficDistribution
-    # KEP-4444 and KEP-3015: clients in the same zone, or on the same node, are to use the endpoint.
+    # KEP-4444 and KEP-3015: hints that direct clients in the same zone, or on the same node, to the endpoint.
     zones = [ForName(zone)] if zone and distribution in ("PreferClose", "PreferSameZone", "PreferSameNode") else []
     nodes = [ForName(pod.spec.nodeName)] if pod.spec.nodeName and distribution == "PreferSameNode" else []
     return Endpoint(

@@ -1,6 +1,6 @@
 """Maintains the EndpointSlices of each Service with a selector (upstream's staging/src/k8s.io/endpointslice).
 
-- Each selected pod with an address that has not finished is an endpoint, also while it ends or is not ready; pods that
+- Each selected pod with an address that has not finished is an endpoint, even if terminating or not ready; pods that
   have the same ports share slices. A pod that has none of the Service's named ports is an endpoint without ports.
 - A pod on a node that does not exist is left out, unless the Service publishes addresses that are not ready. The node's
   deletion alone changes nothing; the next change of the Service or its pods does.
@@ -39,7 +39,7 @@ def _services_of(services: Informer[Service], pod: Pod) -> list[str]:
 
 
 def _shown(pod: Pod) -> tuple[object, ...]:
-    """All that endpoints tell of a pod, and what selects it."""
+    """Returns the pod fields that affect its endpoints or which Services select it."""
     meta, status = pod.metadata, pod.status
     where = pod.spec, status.podIPs, status.podIP
     return meta.labels, meta.uid, meta.deletionTimestamp, status.phase, pod.is_ready, *where
@@ -65,7 +65,7 @@ class EndpointSliceController(Controller):
         self._slices = informers.of(COLLECTION, EndpointSlice)
         self._pods.add_index("node", by_node)
         self._slices.add_index(self.name, _service_of)
-        #: Services whose endpoints have hints for zones with the right share of CPUs.
+        #: Keys of the Services whose endpoints have topology aware hints.
         self._balanced: set[str] = set()
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
@@ -74,7 +74,7 @@ class EndpointSliceController(Controller):
         enqueue_services_of(self._pods, self._services, enqueue)
 
         def on_node(old: Node | None, new: Node | None) -> None:
-            if old is None and new is not None:  # its pods may have come before it
+            if old is None and new is not None:  # its pods may have been observed first
                 for pod in self._pods.indexed("node", new.metadata.name):
                     for key in _services_of(self._services, pod):
                         enqueue(key)
@@ -91,7 +91,7 @@ class EndpointSliceController(Controller):
         if service is None or service.spec.type == "ExternalName" or not service.spec.selector:
             self._balanced.discard(key)
             return NOTHING
-        if service.metadata.deletionTimestamp and FOREGROUND in service.metadata.finalizers:  # its slices go first
+        if service.metadata.deletionTimestamp and FOREGROUND in service.metadata.finalizers:  # GC deletes its slices
             return NOTHING
         existing = self._existing(service)
         desired, lost = self._wanted(service, existing)
@@ -114,25 +114,26 @@ class EndpointSliceController(Controller):
     def _balance(
         self, service: Service, about: Obj, layout: SliceChanges, existing: Sequence[EndpointSlice]
     ) -> list[Event]:
-        """Has `topology.py` add the hints, if the Service wants that. Returns what to report."""
+        """Adds topology aware hints if the Service enables them. Returns the events to record."""
         key, families = service.metadata.key, membership.families(service)
-        events: list[tuple[str, str]] = []
+        events: list[Event] = []
         if not topology.is_automatic(service):
             if key in self._balanced:
-                events.append(("Disabled", f"Topology Aware Hints has been disabled, addressType: {families[0]}"))
+                message = f"Topology Aware Hints has been disabled, addressType: {families[0]}"
+                events.append(Event(about, "Warning", "TopologyAwareHintsDisabled", message))
             self._balanced.discard(key)
             families = []
         by_zone = topology.shares(self._nodes.values()) if families else {}
         for family in families:
             why = topology.add_hints(layout, existing, family, by_zone)
             if why:
-                events.append(("Disabled", f"{why}, addressType: {family}"))
+                events.append(Event(about, "Warning", "TopologyAwareHintsDisabled", f"{why}, addressType: {family}"))
                 self._balanced.discard(key)
             elif key not in self._balanced:
-                events.append(("Enabled", f"Topology Aware Hints has been enabled, addressType: {family}"))
+                message = f"Topology Aware Hints has been enabled, addressType: {family}"
+                events.append(Event(about, "Normal", "TopologyAwareHintsEnabled", message))
                 self._balanced.add(key)
-        kinds = {"Enabled": "Normal", "Disabled": "Warning"}
-        return [Event(about, kinds[how], f"TopologyAwareHints{how}", message) for how, message in events]
+        return events
 
     def _existing(self, service: Service) -> list[EndpointSlice]:
         present = self._slices.indexed(self.name, service.metadata.key)
@@ -141,7 +142,7 @@ class EndpointSliceController(Controller):
     def _wanted(
         self, service: Service, existing: Sequence[EndpointSlice]
     ) -> tuple[dict[Group, list[Endpoint]], list[str]]:
-        """The endpoints, and why pods are left out."""
+        """Returns the desired endpoints by (family, ports), and an error message for each skipped pod."""
         wanted: dict[Group, list[Endpoint]] = {}
         lost: list[str] = []
         kept = None

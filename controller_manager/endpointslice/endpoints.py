@@ -38,13 +38,13 @@ class EndpointsController(Controller):
         self._endpoints = informers.of(ENDPOINTS, views.Endpoints)
         self._slices = informers.of(COLLECTION, views.EndpointSlice)
         self._slices.add_index(host_endpoints.MANAGER, _service_on_nodes)
-        #: Deleted Services, whose Endpoints go as well, whoever has made them.
+        #: Keys of deleted Services. Their Endpoints are deleted too, whoever created them.
         self._gone: set[str] = set()
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
         self._services.add_handler(lambda old, new: self._gone.add(old.metadata.key) if old and not new else None)
         self._services.add_key_handler(enqueue)
-        # What somebody writes into them stays until the Service or its pods change.
+        # External edits of an Endpoints object are not reverted until the Service or its pods change.
         self._endpoints.add_key_handler(enqueue, lambda one: [one.metadata.key], lambda one: None)
         enqueue_services_of(self._pods, self._services, enqueue)
         self._slices.add_key_handler(enqueue, _service_on_nodes)
@@ -65,8 +65,8 @@ class EndpointsController(Controller):
         family = membership.families(service)[0]
         if service.spec.selector:
             offers = list(_of_pods(service, selected(service, self._pods), family))
-        else:  # the servers on the nodes
-            labels[SKIP] = "true"  # these are made from slices
+        else:  # backed by host processes
+            labels[SKIP] = "true"  # derived from EndpointSlices, so not mirrored
             offers = [
                 (views.EndpointAddress(one.addresses[0], nodeName=one.nodeName), bool(one.conditions.ready), ports)
                 for ports, listed in ((s.ports or (), s.endpoints) for s in on_nodes if s.addressType == family)

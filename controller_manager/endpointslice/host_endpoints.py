@@ -25,7 +25,7 @@ CONTROL_PLANE_SERVICES = ("kube-scheduler", "kube-controller-manager")
 IN_KUBE_SYSTEM = ("kube-dns", "kube-proxy", *CONTROL_PLANE_SERVICES)
 APISERVERS = "default/kubernetes"
 MANAGER = "cluster-dns.skiff"
-#: Ends the name of the slice with the addresses of the Service's second IP family.
+#: Name suffix of the slice for the Service's secondary IP family.
 SECOND = ".second-family"
 
 
@@ -38,7 +38,7 @@ class HostEndpointsController(Controller):
     def __init__(
         self, informers: InformerFactory, namespace: str = "kube-system", services: Sequence[str] = IN_KUBE_SYSTEM
     ) -> None:
-        """Without `services`, those of the whole namespace."""
+        """If `services` is empty, handles every Service in the namespace."""
         self._namespace, self._names = namespace, services
         self.name = f"servers of {namespace}"
         self._services = informers.of("/api/v1/services", Service)
@@ -85,11 +85,11 @@ class HostEndpointsController(Controller):
         return Plan([actions]) if actions else NOTHING
 
     def _write(self, name: str, body: Obj | None) -> list[Action]:
-        """Brings the slice of this name to `body`; without one it is to go."""
+        """Creates or updates the named slice to match `body`, or deletes it if `body` is None."""
         collection = f"/apis/discovery.k8s.io/v1/namespaces/{self._namespace}/endpointslices"
         path, found = f"{collection}/{name}", self._slices.get(f"{self._namespace}/{name}")
         if found is not None and (body is None or found.addressType != body["addressType"]):
-            return [Delete(path, found.metadata.uid)]  # a slice cannot change its family, so a new one follows
+            return [Delete(path, found.metadata.uid)]  # addressType is immutable; the next sync recreates it
         if body is None:
             return []
         body["metadata"]["name"] = name
@@ -113,7 +113,7 @@ def slice_for(node: str, address: str, is_ready: bool, service: Service) -> Obj:
     # A pod uses the server on its own node, and others only while that node is not Ready.
     on_node = {"nodeName": node, "hints": {"forNodes": [{"name": node}]}} if node else {}
     labels = {SERVICE_NAME: service.metadata.name, MANAGED_BY: MANAGER}
-    # `terminating` makes it a last resort: if only the kubelet is down, the server may still answer.
+    # `terminating` makes it a last resort: if only the kubelet is down, the server may still respond.
     conditions = {"ready": is_ready, "serving": True, "terminating": not is_ready}
     offered = [port for port in service.spec.ports if isinstance(port.targetPort, int)]
     return {

@@ -1,5 +1,6 @@
-"""EndpointSlices for Endpoints that users or programs write themselves, for Services without a selector (upstream's
-pkg/controller/endpointslicemirroring).
+"""Mirrors user-managed Endpoints of Services without a selector to EndpointSlices.
+
+Upstream: pkg/controller/endpointslicemirroring.
 """
 
 import ipaddress

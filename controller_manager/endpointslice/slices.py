@@ -53,7 +53,7 @@ def lay_out(
         _lay_out_group(group, endpoints, by_group.pop(group, []), limit, layout)
     for left in by_group.values():
         layout.deleted += left
-    # Slices are reused instead of deleted beside new ones: otherwise a reader in between would find both, or neither.
+    # Reuse a slice instead of deleting one and creating another: a reader in between would see both, or neither.
     for found in list(layout.deleted):
         heir = next((new for new in layout.created if new[0][0] == found.addressType), None)
         if heir is not None:
@@ -125,7 +125,7 @@ def body(
     group: Group,
     endpoints: Sequence[Endpoint],
 ) -> Obj:
-    """Builds an EndpointSlice object. `found` is the existing slice that it replaces, if any."""
+    """Builds an EndpointSlice object. `existing` is the slice that it replaces, if any."""
     family, ports = group
     meta: Obj = {"namespace": owner.meta.namespace, "generateName": f"{owner.meta.name}-", "labels": labels}
     meta |= {"annotations": notes, "ownerReferences": [owner.reference()]}
@@ -149,9 +149,9 @@ def writes(
     path: str,
     announce: OutcomeEvents | None = None,
 ) -> list[Action]:
-    """Returns the API writes that apply `layout`.
+    """Returns the API writes that apply `changes`.
 
-    `made` is `body` with its first arguments bound. `stale` slices have outdated labels or annotations.
+    `build` is `build_slice` with its first arguments bound. `stale` slices have outdated labels or annotations.
     """
     touched = {one.metadata.uid for one in (*layout.deleted, *(one for one, _ in layout.changed))}
     others = [(one, one.endpoints or []) for one in stale if one.metadata.uid not in touched]

@@ -26,6 +26,7 @@ def packed(offers: Iterable[Offer]) -> list[EndpointSubset]:
         by_addresses.setdefault(tuple(sorted(there.items())), []).extend([one] if one else [])
     found = []
     for addresses, offered in by_addresses.items():
-        ready, others = ([known[key] for key, is_ready in addresses if is_ready is wanted] for wanted in (True, False))
+        ready = [known[key] for key, is_ready in addresses if is_ready]
+        others = [known[key] for key, is_ready in addresses if not is_ready]
         found.append(EndpointSubset(ready or None, others or None, sorted(offered, key=repr) or None))
     return sorted(found, key=lambda subset: repr(subset.ports))

@@ -17,10 +17,10 @@ from controller_manager.endpointslice.slices import SliceChanges
 from controller_manager.views import Endpoint, EndpointSlice, Node, Service, is_true
 from kubeclient.views import ForName, Hints
 
-#: The first one counts if a Service has both.
+#: The first annotation takes precedence if a Service has both.
 ANNOTATIONS = ("service.kubernetes.io/topology-aware-hints", "service.kubernetes.io/topology-mode")
 CONTROL_PLANE = {"node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"}
-#: By how much an endpoint may have more work than the average.
+#: The maximum load of an endpoint, relative to the average.
 OVERLOAD = 1.2
 
 
@@ -53,8 +53,9 @@ def is_overloaded(slices: Iterable[EndpointSlice], by_zone: Mapping[str, float])
 def add_hints(
     layout: SliceChanges, existing: Iterable[EndpointSlice], family: str, by_zone: Mapping[str, float]
 ) -> str:
-    """Adds hints to the endpoints of one address family, in place; slices that `layout` does not touch become changed
-    ones if their hints no longer fit. Returns why there are no hints, or "".
+    """Adds hints to the endpoints of one address family, in place.
+
+    Slices with outdated hints are added to `changes`. Returns why hints are disabled, or "".
     """
     open_ones = [endpoints for group, endpoints in layout.created if group[0] == family]
     open_ones += [endpoints for found, endpoints in layout.changed if found.addressType == family]
@@ -108,13 +109,13 @@ def _least(share: float, total: int) -> int:
 
 
 def _hinted(endpoints: Iterable[Endpoint]) -> Counter[str] | None:
-    """How many endpoints each zone has; None if a ready one has no hint."""
+    """Counts the hinted endpoints per zone. Returns None if a ready endpoint has no hint."""
     ready = [endpoint.hints.forZones if endpoint.hints else [] for endpoint in endpoints if endpoint.conditions.ready]
     return Counter(zone.name for zones in ready for zone in zones) if all(ready) else None
 
 
 def _exchange(surplus: dict[str, float]) -> tuple[Counter[str], Counter[str]]:
-    """How many endpoints zones give to others, and how many they get."""
+    """Returns how many endpoints each zone gives to other zones, and how many each receives."""
     giving: Counter[str] = Counter()
     receiving: Counter[str] = Counter()
     while surplus:

@@ -1,12 +1,12 @@
-"""The garbage collector at work: watches the metadata of every deletable kind, and processes objects by uid.
+"""The garbage collector: watches the metadata of every deletable kind, and processes objects by uid.
 
 Its rules (upstream's pkg/controller/garbagecollector):
 - An object is deleted when none of its owners exists any more. While one exists, only the references to the others are
   removed.
-- An owner exists if the apiserver has it at the place that the reference names, with its uid. The right uid with
+- An owner exists if the apiserver has it at the path that the reference names, with its uid. The right uid with
   another name, kind or namespace is an owner that does not exist.
-- Nothing is decided about an object while a version or kind in its references is not served, and never if it is outside
-  of all namespaces and names an owner inside of one. References into other namespaces are reported.
+- An object is skipped while the version or kind of an owner is not served, and always if it is cluster-scoped with a
+  namespaced owner. Cross-namespace references are reported as events.
 - Deletion in the foreground waits until no dependent with blockOwnerDeletion is left; orphaning first removes the
   references to the owner. Both begin when the objects of new kinds are listed, or after RESYNC_SECONDS.
 
@@ -43,7 +43,7 @@ log = logging.getLogger(__name__)
 #: Kinds whose objects own nothing, have no owners that matter, and change all the time.
 IGNORED = frozenset({("", "events"), ("events.k8s.io", "events")})
 RESYNC_SECONDS = 30.0
-#: The collector may hear of a change so many seconds late: it watches nearly all objects, and few changes need work.
+#: Maximum delay of watch events: the collector watches nearly all objects, and few changes need work.
 WATCH_DELAY_SECONDS = 0.1
 REQUIRED_VERBS = frozenset({"delete", "list", "watch"})
 
@@ -54,7 +54,7 @@ class GarbageCollector(ImperativeController):
     name = "garbage-collector"
 
     def __init__(self, client: RestClient, clock: Clock, recorder: EventRecorder, shared: InformerFactory) -> None:
-        """Keeps no second copy of collections that `shared` follows for other controllers."""
+        """Reuses the informers that `shared` already runs for other controllers."""
         self._client = client
         self._clock = clock
         self._recorder = recorder
@@ -62,7 +62,7 @@ class GarbageCollector(ImperativeController):
         self._troubles = ErrorIsolator(self.name)
         self._graph = OwnerGraph()
         self._informers = shared.collected
-        #: They run those of `_informers` that are not shared.
+        #: The tasks of the informers that are not shared.
         self.running: dict[str, asyncio.Task[None]] = {}
         self._enqueue: Callable[[str], None] = lambda uid: None
         #: Objects to check again: an owner was not served or not in the graph, or dependents were not listed yet.
@@ -79,14 +79,14 @@ class GarbageCollector(ImperativeController):
                 try:
                     await self._follow_once()
                 except failures() as error:
-                    log.warning("cannot learn which kinds exist: %s", str(error) or type(error).__name__)
+                    log.warning("API discovery failed: %s", str(error) or type(error).__name__)
             await self._clock.sleep(RESYNC_SECONDS)
 
     async def _follow_once(self) -> None:
         stale: set[str] = set()
         served = await discovery.resources(self._client, stale, all_versions=True)
         self._graph.served = {(r.api_version, kind): r for r in served for kind in (r.kind, r.kind.lower())}
-        preferred = {(r.group, r.plural): r for r in reversed(served)}  # the first of each stays
+        preferred = {(r.group, r.plural): r for r in reversed(served)}  # the first version wins
         found = {
             r.collection: r for name, r in preferred.items() if name not in IGNORED and set(r.verbs) >= REQUIRED_VERBS
         }
@@ -105,7 +105,7 @@ class GarbageCollector(ImperativeController):
         await first_of(wait_synced([self._informers[path] for path in new]), self._clock.sleep(RESYNC_SECONDS))
         self._is_listing = False
         for path in self._informers.keys() - found.keys():
-            if path.rpartition("/")[0] not in stale:  # a kind whose server does not answer still has its objects
+            if path.rpartition("/")[0] not in stale:  # failed discovery does not mean that the objects are gone
                 self._retire(
                     path, next((self._informers[one] for one in found if equal_ignoring_version(one, path)), None)
                 )
@@ -115,7 +115,7 @@ class GarbageCollector(ImperativeController):
             self._enqueue(uid)
 
     def _retire(self, path: str, successor: Informer[AnyObject] | None) -> None:
-        """Stops watching a version, unless no other shows its objects: their owners would not wait for them then."""
+        """Stops watching a version, unless no other watch covers its objects: their owners would not wait for them."""
         *_, group, _, plural = path.split("/")
         is_defined = CRDS in self._informers and self._informers[CRDS].get(f"{plural}.{group}")
         if len(self._informers[path]) and (is_defined if successor is None else not successor.synced.is_set()):
@@ -172,7 +172,7 @@ class GarbageCollector(ImperativeController):
             if not blocking:
                 await self._remove_finalizer(vertex, FOREGROUND)
         if vertex.owners and not (vertex.is_deleting and not vertex.waits_for_dependents):
-            await self._judge(copy(vertex))  # the watch changes the vertex while the apiserver is asked for owners
+            await self._judge(copy(vertex))  # the watch may mutate the vertex during owner lookups
         return None
 
     async def _orphan(self, owner: str, uid: str) -> None:
@@ -180,6 +180,7 @@ class GarbageCollector(ImperativeController):
             await self._write(dependent, "ownerReferences", [o for o in dependent.owners if o.uid != owner])
 
     async def _judge(self, vertex: Vertex) -> None:
+        """Deletes the object if no owner remains; otherwise removes its dangling ownerReferences."""
         solid, waiting, dangling = [], [], []
         for owner in vertex.owners:
             resource = self._graph.served.get((owner.apiVersion, owner.kind))
@@ -239,7 +240,10 @@ class GarbageCollector(ImperativeController):
 
 
 async def _unless_gone(request: Awaitable[Obj]) -> Obj:
-    """Empty if the object does not exist. A 404 without details is a failure: only its version is switched off."""
+    """Awaits a request, and returns {} if the object does not exist.
+
+    A 404 without details is raised: it only means that the API version is not served.
+    """
     try:
         return await request
     except StatusError as error:

@@ -1,7 +1,7 @@
 """The graph of owners and dependents of all kinds, by uid, built from metadata watches. Pure.
 
 An owner that is referenced but was never seen is *virtual*: before any dependent is deleted, the apiserver is asked
-once whether it exists. So it is for references whose uid is right, but not their group, kind, namespace or name.
+once whether it exists. The same holds for references with the right uid but a wrong group, kind, namespace or name.
 """
 
 import re
@@ -22,11 +22,11 @@ class Vertex(Struct, gc=False):
     uid: str
     collection: str
     meta: Meta
-    #: Their uids. Most objects have none, and an empty set takes three times the memory.
+    #: The UIDs of its dependents. A dict, since most objects have none and an empty set takes three times the memory.
     dependents: dict[str, None] = {}
-    #: If it is deleted without its dependents: the time at which all of them are known, 0.0 before the first check.
+    #: For orphan deletion: the time by which all dependents have been observed, 0.0 before the first check.
     complete_at: float = 0.0
-    #: Where it was deleted, or looked for last and not found. Others may name another path, and be right.
+    #: The REST path at which it was deleted or last not found. Another reference may name a different, valid path.
     absent_at: str = ""
 
     @property
@@ -61,13 +61,14 @@ class OwnerGraph:
         self.vertices: dict[str, Vertex] = {}
         #: Everything that is served, in all versions, by apiVersion and kind; as in upstream, also in lower case.
         self.served: dict[tuple[str, str], Resource] = {}
-        #: New references into another namespace, or from outside of all into one. Whoever reports them clears the list.
+        #: New invalid references: across namespaces, or from cluster-scoped objects to namespaced owners. The
+        #: controller drains the list.
         self.misplaced: list[tuple[Vertex, OwnerReference]] = []
 
     def observe(self, collection: str, meta: Meta) -> set[str]:
         if (vertex := self.vertices.get(meta.uid)) is None:
             vertex = self.vertices[meta.uid] = Vertex(meta.uid, "", meta)
-        if not (meta.ownerReferences or vertex.owners or vertex.dependents or meta.deletionTimestamp):  # nobody cares
+        if not (meta.ownerReferences or vertex.owners or vertex.dependents or meta.deletionTimestamp):  # fast path
             vertex.collection, vertex.meta, vertex.absent_at = collection, meta, ""
             return set()
         was_virtual, before, blocked = vertex.is_virtual, {o.uid for o in vertex.owners}, _blocked(vertex)
@@ -89,7 +90,9 @@ class OwnerGraph:
         return doubtful | self._to_look_at(vertex, (before - after) | (blocked - _blocked(vertex)))
 
     def _greet(self, vertex: Vertex) -> set[str]:
-        """The dependents that knew an owner before it was seen, and that do not name it rightly."""
+        """Returns the dependents of a formerly virtual owner whose ownerReference does not match the observed
+        object.
+        """
         doubtful = set()
         for dependent in map(self.vertices.__getitem__, vertex.dependents):
             for owner in dependent.owners:
@@ -103,7 +106,7 @@ class OwnerGraph:
             self.misplaced.append((vertex, owner))
 
     def names(self, vertex: Vertex, owner: OwnerReference, above: Vertex) -> bool:
-        """Returns whether an ownerReference matches the observed owner `above` in group, kind, name and namespace."""
+        """Returns whether an ownerReference matches the observed owner in group, kind, name and namespace."""
         resource = self.served.get((owner.apiVersion, owner.kind))
         if (
             resource is None

@@ -1,4 +1,4 @@
-"""Serves the Gateway API: decides which listeners and routes there are, and publishes them for the nodes' proxies.
+"""Implements the Gateway API: resolves listeners and routes, and publishes them for the node proxies.
 
-Begin with `route_attachment.py`; `controller.py` writes what it says. `kube_proxy/http` carries the routes out.
+Begin with `route_attachment.py`; `controller.py` writes its results. `kube_proxy/http` serves the routes.
 """

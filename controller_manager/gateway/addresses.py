@@ -1,10 +1,10 @@
-"""The Services in front of the nodes' proxies, from which Gateways get their addresses. Pure.
+"""Computes the LoadBalancer Services from which Gateways get their addresses. No I/O.
 
-If Services have addresses of their own, by a pool or another load balancer, each Gateway has a Service for each of its
-addresses, and the nodes keep ports for it alone. Otherwise all Gateways and Ingresses share the nodes' addresses: there
-is a Service for ports 80 and 443, which the controller for Ingresses keeps, and one for each other port.
+If Services get dedicated IPs, from an IP pool or another load balancer, each Gateway has one Service per address, with
+its own host ports. Otherwise all Gateways and Ingresses share the node IPs: the Ingress controller manages a Service
+for ports 80 and 443, and every other port has its own Service.
 
-UDP is not for the proxies: the slices of such a port have the application's endpoints.
+UDP bypasses the proxies: the EndpointSlices of a UDP port list the backend endpoints directly.
 """
 
 import hashlib
@@ -27,9 +27,9 @@ from kubeclient.contracts.routes import HTTP_PORT, HTTPS_PORT, NAMESPACE, OTHER_
 from kubeclient.views import Meta
 
 MANAGER, OURS = "gateway.skiff", "app.kubernetes.io/managed-by"
-#: Upstream's label for what is made for a Gateway.
+#: Upstream's label for resources generated for a Gateway.
 GATEWAY_NAME = "gateway.networking.k8s.io/gateway-name"
-#: For an application without endpoints, whose packets others must not get: no network has this address.
+#: An unroutable address for a backend without endpoints, whose share of packets must not go to other backends.
 _NOWHERE = EndpointSlice(Meta(name="nowhere"), endpoints=[Endpoint(["240.0.0.1"])])
 COMMON = {80: HTTP_PORT, 443: HTTPS_PORT}
 
@@ -66,7 +66,7 @@ def name_of(gateway: str) -> str:
 def fronts(
     states: Iterable[GatewayState], present: Mapping[str, Service], is_shared: bool
 ) -> dict[str, list[GatewayService]]:
-    """Returns each Gateway's desired LoadBalancer Services, keeping the host ports of the `present` Services."""
+    """Returns each Gateway's desired LoadBalancer Services, keeping the host ports of the `existing` Services."""
     kept = {
         (name, port.port): port.targetPort
         for name, service in present.items()
@@ -118,8 +118,8 @@ def assigned(
         addresses = [address for address in (found or [{}])[0] if all(address in one for one in found)]
         addresses = [address for address in addresses if not requested or address in requested]
     if any(0 in one.ports.values() for one in mine):
-        return addresses, ("NoResources", f"all {len(OTHER_PORTS)} ports that nodes have for Gateways are in use")
-    text = next(filter(None, map(failure_message, services)), "the load balancer has given no address yet")
+        return addresses, ("NoResources", f"all {len(OTHER_PORTS)} host ports for Gateways are in use")
+    text = next(filter(None, map(failure_message, services)), "the load balancer has not assigned an address yet")
     if lacking := [address for address in requested if address not in addresses]:
         return addresses, ("AddressNotUsable", f"{lacking[0]} cannot be used: {text}")
     return addresses, None if addresses else ("AddressNotAssigned", text)
@@ -128,7 +128,7 @@ def assigned(
 def udp_slices(front: GatewayService, behind: Callable[[str], Iterable[EndpointSlice]]) -> Iterator[Obj]:
     """Yields the EndpointSlices that send a Gateway's UDP ports directly to their weighted backends.
 
-    `behind` returns a backend Service's slices by its key.
+    `get_slices` returns a backend Service's slices by its key.
     """
     for port, shares in front.udp.items():
         known = [

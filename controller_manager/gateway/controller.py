@@ -48,7 +48,7 @@ from kubeclient.runner import Controller
 #: The only key: Gateways share ports and routes.
 ALL = "gateways"
 ROUTES = {f"{kind.lower()}s": kind for kind in ("HTTPRoute", "GRPCRoute", "TLSRoute", "TCPRoute", "UDPRoute")}
-#: What is watched always, and what with a Gateway.
+#: The resources that are always watched, and those watched only once a managed Gateway exists.
 ALWAYS_WATCHED: dict[str, type] = {"gatewayclasses": UntypedResource, "gateways": Gateway}
 MORE: dict[str, type] = {
     "listenersets": Gateway,
@@ -58,12 +58,12 @@ MORE: dict[str, type] = {
 MORE |= dict.fromkeys(ROUTES, Route)
 CONFIG_MAPS = "/api/v1/configmaps"
 OWN_SLICES = f"/apis/discovery.k8s.io/v1/namespaces/{NAMESPACE}/endpointslices"
-#: An annotation of what is made for Gateways: a hash of what was written, then `labels:KEY` and `annotations:KEY` for
-#: each of these. Others add their own, which must stay.
+#: Annotation on generated resources: a hash of the applied body, then `labels:KEY` and `annotations:KEY` for each
+#: applied key. Keys that others add are preserved.
 APPLIED_ANNOTATION = "skiff.dev/made-from"
-#: How often to see whether the cluster has more of these kinds; the first one is heard of.
+#: How often discovery is polled for more Gateway API kinds. The GatewayClass CRD itself is watched.
 DISCOVERY_SECONDS = 60.0
-#: Statuses are written when the proxies had so long for the last change, or at least for the first of many.
+#: Status updates wait for the proxies: this long after the last change, but at most this long after the first.
 SETTLE_SECONDS, MAX_WAIT_SECONDS = 1.0, 5.0
 
 
@@ -71,7 +71,7 @@ class GatewayController(Controller):
     name = "gateway"
 
     def __init__(self, informers: InformerFactory, client: RestClient, clock: Clock, *, is_shared: bool) -> None:
-        """`is_shared`: Services get the nodes' addresses, and so all Gateways the same ones."""
+        """`is_shared` means that Services get the node IPs, so all Gateways have the same addresses."""
         self._informers = informers
         self._client = client
         self._clock = clock
@@ -87,7 +87,7 @@ class GatewayController(Controller):
         self.running: dict[str, asyncio.Task[None]] = {}
         #: The (collection, key) of each object that the last sync looked up, found or not.
         self._asked: set[tuple[str, str]] = set()
-        #: When something for the proxies changed last, and first since statuses were written; 0 if not since then.
+        #: Times of the last and the first proxy configuration change since statuses were written; 0 if there was none.
         self._changed = self._since = 0.0
         #: The resources whose informers have had time to sync.
         self._watched: Set[str] = frozenset()
@@ -116,16 +116,16 @@ class GatewayController(Controller):
         if path in (CRDS, *(f"{ROOT}/{name}" for name in ALWAYS_WATCHED)):
             self._is_new.set()
 
-    # -- The kinds
+    # -- Discovery
 
     async def follow_kinds(self) -> None:
         """Starts and stops informers as Gateway API CRDs are installed and removed. Runs forever."""
         while True:
-            self._is_new.clear()  # first: what comes during the request may be missing in its answer
+            self._is_new.clear()  # before the request, whose response may miss concurrent changes
             served = set(self.running)
             try:
                 served = {one["name"] for one in (await self._client.get(ROOT))["resources"]}
-            except failures() as error:  # if the apiserver does not answer, the kinds are still there
+            except failures() as error:  # keep the known kinds if the apiserver is unavailable
                 if isinstance(error, StatusError) and error.code == 404:
                     served = set()
             wanted = {name: f"{ROOT}/{name}" for name in ALWAYS_WATCHED if name in served}
@@ -140,7 +140,7 @@ class GatewayController(Controller):
                     self._hear(self._late[name])
                 if name not in self.running:
                     self.running[name] = asyncio.ensure_future(self._late[name].run())
-            # One that cannot be listed, as without its conversion webhook, must not block the others.
+            # A kind that cannot be listed, for example without its conversion webhook, must not block the others.
             await first_of(wait_synced([self._late[name] for name in wanted]), asyncio.sleep(DISCOVERY_SECONDS))
             self._watched = wanted.keys()
             self._enqueue(ALL)
@@ -150,20 +150,21 @@ class GatewayController(Controller):
         return self._late[plural].values() if plural in self.running else []
 
     def _ours(self) -> list[Gateway]:
-        """The Gateways of classes that name us."""
+        """Returns the Gateways whose GatewayClass names this controller."""
         names = {one.metadata.name for one in self._classes()}
         return [one for one in self._all("gateways") if one.spec.gatewayClassName in names]
 
     def _classes(self) -> list[UntypedResource]:
         return [one for one in self._all("gatewayclasses") if one.spec["controllerName"] == GATEWAY_CONTROLLER]
 
-    # -- The decision
+    # -- Reconciliation
 
     async def prepare(self, key: str) -> None:
         asked = sorted(name for path, name in self._asked if path == self._secrets.path)
         await self._pairs.check(map(self._secrets.get, asked))
 
     def _asking(self, informer: Informer[Any]) -> Callable[[str], Any]:
+        """Returns a lookup function that records each key, so that a change of that object triggers a sync."""
         def get(key: str) -> Any:
             self._asked.add((informer.path, key))
             return informer.get(key)
@@ -171,13 +172,13 @@ class GatewayController(Controller):
         return get
 
     def reconcile(self, key: str, now: float) -> Plan:
-        # Without one of them, as while an apiserver starts, it would seem that there are no Gateways of ours.
+        # Without these caches, for example while an apiserver starts, it would look as if there were no Gateways.
         if not all(name in self.running and self._late[name].synced.is_set() for name in ALWAYS_WATCHED):
             return Plan()
         apart: list[Batches] = [
             [_status(f"{ROOT}/gatewayclasses", one, statuses.gateway_class(one, now))] for one in self._classes()
         ]
-        if CONFIG_MAPS not in self._watched:  # there is no Gateway, or not all is known yet
+        if CONFIG_MAPS not in self._watched:  # no Gateway yet, or caches not synced
             return Plan(apart=[*apart, *(() if self._ours() else self._keep(()))])
         decision, references = self._decide()
         present = {one.metadata.name: one for one in self._services.in_namespace(NAMESPACE)}
@@ -204,7 +205,7 @@ class GatewayController(Controller):
         if changes := list(self._keep(desired)):
             self._changed, self._since = now, self._since or now
         wait = min(self._changed + SETTLE_SECONDS, self._since + MAX_WAIT_SECONDS) - now
-        if self._since and wait > 0:  # a status that is true before the proxies follow it would mislead clients
+        if self._since and wait > 0:  # reporting success before the proxies are updated would mislead clients
             return Plan(apart=changes, requeue_after=wait)
         self._since = 0.0
         apart += [*changes, *self._tell(decision, references, now)]
@@ -251,7 +252,9 @@ class GatewayController(Controller):
         return self._slices.indexed("service", service)
 
     def _keep(self, wanted: Iterable[tuple[str, Obj]]) -> Iterable[Batches]:
-        """Creates, changes and deletes what is made for Gateways in the proxies' namespace: collections and bodies."""
+        """Creates, updates and deletes the generated resources in the proxy namespace, given (collection, body)
+        pairs.
+        """
         present = {
             (collection, one.metadata.name): one.metadata
             for collection, informer in (
@@ -280,7 +283,7 @@ class GatewayController(Controller):
             yield [[Delete(f"{collection}/{name}", found.uid)]]
 
     def _tell(self, decision: ResolvedGateways, references: ReferenceResolver, now: float) -> Iterable[Batches]:
-        """The statuses of all others."""
+        """Yields the status updates of ListenerSets, routes and BackendTLSPolicies."""
         for key, (one, parent) in decision.sets.items():
             with self._troubles.of(f"status of listenersets {key}"):
                 yield [_status(f"{ROOT}/listenersets", one, statuses.listener_set(one, parent, now))]
@@ -296,7 +299,7 @@ class GatewayController(Controller):
 
 
 def _status(collection: str, one: Any, status: Obj) -> list[Action]:
-    """With the version that was read, since other controllers have parts of some statuses."""
+    """Returns a status patch if needed, guarded by resourceVersion since other controllers share some statuses."""
     if all(one.status.get(key, []) == value for key, value in status.items()):
         return []
     return [merge_status(one.metadata.path(collection), status, one.metadata.resourceVersion)]

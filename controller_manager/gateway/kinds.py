@@ -90,7 +90,7 @@ class GatewaySpec(Struct, frozen=True):
     addresses: list[dict[str, str]] = []
     allowedListeners: dict[str, FromNamespaces] = {}
     infrastructure: Obj = {}
-    #: `frontend` for clients, by port; `backend` for applications.
+    #: `frontend` for client connections, by port; `backend` for connections to backends.
     tls: Obj = {}
 
 

@@ -15,14 +15,14 @@ from controller_manager.gateway.rules import Ranked
 from kubeclient.contracts.routes import ClientCertValidation, SiteCertificate
 
 _HTTP = ("HTTPRoute", "GRPCRoute")
-#: The routes for each protocol.
+#: The supported route kinds for each listener protocol.
 KINDS = {"HTTP": _HTTP, "HTTPS": _HTTP, "TLS": ("TLSRoute",), "TCP": ("TCPRoute",), "UDP": ("UDPRoute",)}
 #: Protocols that can share a port, since the client names the host in its TLS handshake.
 _BY_NAME = {"HTTPS", "TLS"}
-_CLASHES = {"HostnameConflict": "for the same host", "ProtocolConflict": "with a protocol that excludes this one"}
-#: The labels of a namespace.
+_CLASHES = {"HostnameConflict": "for the same host", "ProtocolConflict": "with an incompatible protocol"}
+#: Returns the labels of a namespace.
 Labels = Callable[[str], dict[str, str]]
-#: A port, whether it is one of UDP, and a host there; None for any of its listeners, whose protocols all agree.
+#: (port, is UDP, hostname). A hostname of None stands for any listener on the port; their protocols are compatible.
 ListenerKey = tuple[int, bool, str | None]
 
 
@@ -31,7 +31,7 @@ class ListenerState:
     owner: Gateway
     spec: Listener
     kinds: list[RouteKind] = field(default_factory=list)
-    #: Why it is not served at all, and whether another listener is the reason.
+    #: Why the listener is not accepted, and whether it conflicts with another listener.
     refused: Problem | None = None
     is_conflicted: bool = False
     unresolved: Problem | None = None
@@ -72,10 +72,9 @@ def validate_listeners(
     references: ReferenceResolver,
     denial: Callable[[str], str],
 ) -> list[ListenerState]:
-    """Validates the listeners of a Gateway or ListenerSet. Adds accepted listeners to `taken`, which holds earlier
-    ones.
+    """Validates the listeners of a Gateway or ListenerSet, and adds the valid ones to `accepted`.
 
-    `denial` returns why `owner` may not use a hostname, or "".
+    `denial_reason` returns why `owner` may not use a hostname, or "".
     """
     new = [ListenerState(owner, spec) for spec in owner.spec.listeners]
     for listener in new:
@@ -117,7 +116,7 @@ def reject_shared_port_conflicts(gateways: Iterable[Sequence[ListenerState]]) ->
 
 
 def _conflict(one: ListenerState, others: Sequence[ListenerState]) -> str:
-    """The reason, or ""."""
+    """Returns "ProtocolConflict" or "HostnameConflict" if the listener conflicts with one of `others`, else ""."""
     spec = one.spec
     for other in others:
         that = other.spec
@@ -135,7 +134,7 @@ def _check(one: ListenerState, gateway: Gateway, references: ReferenceResolver) 
     spec = one.spec
     origin = Referrer("Gateway" if one.owner is gateway else "ListenerSet", one.owner.metadata.namespace)
     if spec.protocol not in KINDS:
-        one.refused = "UnsupportedProtocol", f"{spec.protocol} is none of {', '.join(KINDS)}"
+        one.refused = "UnsupportedProtocol", f"{spec.protocol} is not supported; use one of {', '.join(KINDS)}"
         return
     able = [RouteKind(kind) for kind in KINDS[spec.protocol]]
     wanted = spec.allowedRoutes.kinds or able
@@ -146,7 +145,7 @@ def _check(one: ListenerState, gateway: Gateway, references: ReferenceResolver) 
         return
     refs = spec.tls.certificateRefs if spec.tls is not None else []
     if not refs:
-        one.unresolved = "InvalidCertificateRef", "tls.certificateRefs names no Secret"
+        one.unresolved = "InvalidCertificateRef", "tls.certificateRefs is empty"
     for ref in refs:
         try:
             hosts = (spec.hostname,) if spec.hostname else ()

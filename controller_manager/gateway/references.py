@@ -54,7 +54,7 @@ class ReferenceResolver:
     service: Callable[[str], Service | None]
     secret: Callable[[str], Secret | None]
     config_map: Callable[[str], ConfigMap | None]
-    #: PEM from a Secret's data. Raises ValueError that says what is wrong.
+    #: Returns the PEM chain and key from a Secret's data. Raises ValueError if they are invalid.
     chain_and_key: Callable[[Mapping[str, str]], str]
     grants: Sequence[UntypedResource] = ()
     policies: Sequence[UntypedResource] = ()
@@ -74,7 +74,7 @@ class ReferenceResolver:
         }
 
     def _at(self, ref: ObjectRef, origin: Referrer) -> str:
-        """The key of the object. Raises UnresolvedRefError if another namespace does not allow the reference."""
+        """Returns the referenced object's key. Raises `UnresolvedRefError` if a required ReferenceGrant is missing."""
         namespace = ref.namespace or origin.namespace
         wanted = ((origin.kind, origin.namespace, namespace, ref.group, ref.kind, name) for name in ("", ref.name))
         if namespace != origin.namespace and self._granted.isdisjoint(wanted):
@@ -85,7 +85,7 @@ class ReferenceResolver:
     def certificate(self, ref: ObjectRef, origin: Referrer, reason: str = "InvalidCertificateRef") -> str:
         """Returns the PEM certificate chain and key of a referenced Secret. Raises `UnresolvedRefError`."""
         if (ref.group, ref.kind) != ("", "Secret"):
-            raise UnresolvedRefError(reason, f"a certificate is in a Secret, and not in a {ref.kind}")
+            raise UnresolvedRefError(reason, f"a certificateRef must refer to a Secret, not a {ref.kind}")
         secret = self.secret(key := self._at(ref, origin))
         if secret is None:
             raise UnresolvedRefError(reason, f"Secret {key} does not exist")
@@ -100,10 +100,10 @@ class ReferenceResolver:
         for ref in refs:
             try:
                 if (ref.group, ref.kind) != ("", "ConfigMap"):
-                    raise UnresolvedRefError(kind_reason, f"authorities are in a ConfigMap, and not in a {ref.kind}")
+                    raise UnresolvedRefError(kind_reason, f"a CA bundle must be a ConfigMap, not a {ref.kind}")
                 config_map = self.config_map(key := self._at(ref, origin))
                 text = config_map.data.get("ca.crt", "") if config_map is not None else ""
-                try:  # written anew, so that nothing else gets into a proxy's files
+                try:  # re-encoded, so that only certificates reach a proxy's files
                     known = x509.load_pem_x509_certificates(text.encode())
                     found += [one.public_bytes(serialization.Encoding.PEM).decode() for one in known]
                 except ValueError as error:
@@ -116,13 +116,13 @@ class ReferenceResolver:
     def backend(self, ref: ObjectRef, origin: Referrer, default: str, gateway: str, client: str) -> RouteBackend:
         """Resolves a backendRef to a Service port. Raises `UnresolvedRefError`.
 
-        `default` is the protocol if there is no `appProtocol`; `client` is the proxy's client certificate.
+        `default_protocol` applies if there is no `appProtocol`; `client_cert` is the proxy's client certificate.
         """
         if (ref.group, ref.kind) != ("", "Service"):
-            raise UnresolvedRefError("InvalidKind", f"requests can go to a Service, and not to a {ref.kind}")
+            raise UnresolvedRefError("InvalidKind", f"a backendRef must refer to a Service, not a {ref.kind}")
         service = self.service(key := self._at(ref, origin))
         if service is None or service.spec.type == "ExternalName":
-            what = "does not exist" if service is None else "is of type ExternalName, which is not followed"
+            what = "does not exist" if service is None else "is of type ExternalName, which is not supported"
             raise UnresolvedRefError("BackendNotFound", f"Service {key} {what}")
         wanted = ref.port, "UDP" if origin.kind == "UDPRoute" else "TCP"
         port = next((one for one in service.spec.ports if (one.port, one.protocol) == wanted), None)
@@ -149,7 +149,7 @@ class ReferenceResolver:
         return list(self.troubles.each(named, lambda one: self._judge(one, owners)).values())
 
     def _judge(self, policy: UntypedResource, owners: dict[tuple[str, str], str]) -> PolicyState:
-        """`owners` has the policy of each target, and grows."""
+        """Validates a BackendTLSPolicy, and records it in `owners` for each target that has no policy yet."""
         key, targets = policy.metadata.key, _targets(policy)
         if targets and all([owners.setdefault(target, key) != key for target in targets]):
             text = f"BackendTLSPolicy {owners[targets[0]]}, which is older, is for the same target"
@@ -166,7 +166,7 @@ class ReferenceResolver:
 
     @cached_property
     def _policy_of(self) -> dict[tuple[str, str], PolicyState]:
-        return {target: one for one in reversed(self.judged) for target in _targets(one.policy)}  # the oldest stays
+        return {target: one for one in reversed(self.judged) for target in _targets(one.policy)}  # the oldest wins
 
     def ancestors(self, policy: UntypedResource) -> list[str]:
         """Returns the keys of the Gateways that route to a policy's targets."""
@@ -174,6 +174,6 @@ class ReferenceResolver:
 
 
 def _targets(policy: UntypedResource) -> list[tuple[str, str]]:
-    """Key of a Service, and the name of its port or ""."""
+    """Returns (Service key, port name or "") for each Service that the policy targets."""
     services = (one for one in policy.spec["targetRefs"] if (one["group"], one["kind"]) == ("", "Service"))
     return [(f"{policy.metadata.namespace}/{one['name']}", one.get("sectionName", "")) for one in services]

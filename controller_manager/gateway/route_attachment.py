@@ -27,7 +27,7 @@ from controller_manager.ingress.host_owners import NOT_SHARED, Published
 from kubeclient.contracts.host_names import HostClaim
 from kubeclient.contracts.routes import ProxyListener, RoutesDocument, VirtualHost
 
-#: Only the oldest route for connections of a port can have them.
+#: Route kinds that take a whole port; the oldest route wins.
 WHOLE_PORT = ("TCPRoute", "UDPRoute")
 
 
@@ -48,7 +48,7 @@ class GatewayState:
 
     gateway: Gateway
     translator: RouteTranslator
-    #: Why it is not served at all.
+    #: Why the Gateway is not accepted.
     refused: Problem | None = None
     unresolved: Problem | None = None
     own: list[ListenerState] = field(default_factory=list)
@@ -74,7 +74,7 @@ class ResolvedGateways:
     gateways: dict[str, GatewayState] = field(default_factory=dict)
     #: The Gateway of each ListenerSet.
     sets: dict[str, tuple[Gateway, GatewayState]] = field(default_factory=dict)
-    #: By kind, too.
+    #: By (kind, `namespace/name`).
     routes: dict[tuple[str, str], list[ParentState]] = field(default_factory=dict)
 
 
@@ -110,7 +110,8 @@ def decide(
                     parents["ListenerSet", one.metadata.key] = one, parent.gateway
                 decision.sets[one.metadata.key] = one, parent
     hosts = GatewayHosts(parents, labels, is_shared)
-    # New hosts go by the last write, since an old route may have been edited after a newer one was created.
+    # New hosts are claimed in order of the last write, since an old route may have been edited after a newer one was
+    # created.
     with_hosts = [(kind, route) for kind, found in routes.items() if kind not in WHOLE_PORT for route in found]
     for kind, route in sorted(with_hosts, key=lambda pair: int(pair[1].metadata.resourceVersion or 0)):
         with troubles.of(f"hosts of {kind} {route.metadata.key}"):
@@ -149,9 +150,9 @@ def _state(gateway: Gateway, references: ReferenceResolver) -> GatewayState:
     spec, key = gateway.spec, gateway.metadata.key
     found = GatewayState(gateway, RouteTranslator(references, key))
     if spec.infrastructure.get("parametersRef"):
-        found.refused = "InvalidParameters", "spec.infrastructure.parametersRef: there are no parameters"
+        found.refused = "InvalidParameters", "spec.infrastructure.parametersRef: parameters are not supported"
     elif odd := {one.get("type", "IPAddress") for one in spec.addresses} - {"IPAddress"}:
-        found.refused = "UnsupportedAddress", f"spec.addresses: type {min(odd)} is not possible, only IPAddress"
+        found.refused = "UnsupportedAddress", f"spec.addresses: type {min(odd)} is not supported, only IPAddress"
     if ref := (spec.tls.get("backend") or {}).get("clientCertificateRef"):
         origin = Referrer("Gateway", gateway.metadata.namespace)
         try:
@@ -200,7 +201,7 @@ def attach(
         return ParentState(ref, ("NotAllowedByListeners", text), unresolved)
     common = [(one, intersect(one.spec.hostname, route.spec.hostnames)) for one in open_ones]
     if not any(hosts for _, hosts in common):
-        text = f"no listener of {ref.kind} {ref.name} is for one of these hosts: {', '.join(route.spec.hostnames)}"
+        text = f"no listener of {ref.kind} {ref.name} matches any of these hosts: {', '.join(route.spec.hostnames)}"
         return ParentState(ref, ("NoMatchingListenerHostname", text), unresolved)
     catch_all = [(rank, replace(rule, namespace=route.metadata.namespace)) for rank, rule in rules]
     denials: dict[str, str] = {}

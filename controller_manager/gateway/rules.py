@@ -19,19 +19,19 @@ from kubeclient.contracts import routes
 from kubeclient.contracts.foreign_annotations import restricts_access
 from kubeclient.contracts.nginx import UNENFORCEABLE
 
-#: How the proxy speaks to applications without `appProtocol`.
+#: The backend protocol for Service ports without `appProtocol`.
 DEFAULT_PROTOCOLS = {"HTTPRoute": "http", "GRPCRoute": "h2c"}
 #: Any other filter may be meant to deny requests, such as ExternalAuth, so its rule fails.
 _FILTERS = {"RequestHeaderModifier", "ResponseHeaderModifier", "RequestRedirect", "URLRewrite", "RequestMirror", "CORS"}
 _RANKS = {"exact": 0, "regex": 1, "prefix": 2}
-#: A rule after its precedence among those of the same host. The smallest comes first: the most specific match, then the
-#: oldest route.
+#: (precedence, rule) among the rules of one host. The smallest comes first: the most specific match, then the oldest
+#: route.
 Ranked = tuple[tuple[Any, ...], routes.RouteRule]
 
 
 @dataclass(slots=True)
 class RouteTranslator:
-    """Translates one Gateway's routes into proxy rules. `client` is the client certificate for backends."""
+    """Translates one Gateway's routes into proxy rules. `client_cert` is the client certificate for backends."""
 
     references: ReferenceResolver
     gateway: str
@@ -59,7 +59,7 @@ class RouteTranslator:
     def _rule(self, rule: Rule, origin: Referrer, problems: list[Problem]) -> routes.RouteRule:
         filters = [*rule.filters, *(one for ref in rule.backendRefs for one in ref.filters)]
         if unknown := {one["type"] for one in filters} - _FILTERS:
-            problems.append(("InvalidKind", f"there are no filters of type {min(unknown)}"))
+            problems.append(("InvalidKind", f"unsupported filter type {min(unknown)}"))
             return routes.RouteRule()
         shares, again = [], rule.retry
         for ref in rule.backendRefs:
@@ -130,11 +130,11 @@ def _path(wanted: Obj) -> routes.PathRewrite | None:
 
 
 def _matching(match: Obj, rule: routes.RouteRule) -> routes.RouteRule:
-    """The rule for requests that match."""
+    """Returns the rule with the conditions of an HTTPRouteMatch or GRPCRouteMatch."""
     method = match.get("method") or ""
     path = match.get("path") or {"type": "PathPrefix", "value": "/"}
     kind, value = path["type"], unquote(path["value"])
-    if isinstance(method, dict):  # that of a GRPCRoute
+    if isinstance(method, dict):  # a GRPCMethodMatch
         rule = replace(rule, any_service=not method.get("service"))
         method, kind, value = "", *_grpc_path(method.get("type", "Exact"), method)
     kind = {"Exact": "exact", "RegularExpression": "regex"}.get(kind, "prefix")
@@ -158,7 +158,7 @@ def _grpc_path(kind: str, wanted: Obj) -> tuple[str, str]:
 
 
 def _values(wanted: Iterable[tuple[str, Obj]]) -> tuple[routes.ValueMatch, ...]:
-    """If several conditions have the same name, only the first counts."""
+    """Converts header or query parameter matches. Of several with the same name, only the first is used."""
     found: dict[str, routes.ValueMatch] = {}
     for name, one in wanted:
         found.setdefault(name, routes.ValueMatch(name, one["value"], one.get("type") == "RegularExpression"))

@@ -1,4 +1,4 @@
-"""What the status of Gateways, ListenerSets, routes and policies says, with upstream's conditions and reasons. Pure."""
+"""Builds the statuses of Gateways, ListenerSets, routes and policies, with upstream's conditions and reasons."""
 
 from collections.abc import Iterable, Sequence
 from pathlib import Path
@@ -16,21 +16,21 @@ from controller_manager.ingress.controller import truncate_addresses
 from controller_manager.views import Condition, condition
 from kubeclient.contracts.routes import GATEWAY_CONTROLLER
 
-#: What upstream's conformance tests of the standard channel can check, in order.
+#: The supported features, as named by upstream's conformance tests for the standard channel.
 _FEATURES = Path(__file__).with_name("features.txt").read_text().split()
 INVALID = "ListenersNotValid"
 
 
 def gateway_class(one: UntypedResource, now: float) -> Obj:
     ref = one.spec.get("parametersRef")
-    problem = ("InvalidParameters", "spec.parametersRef: there are no parameters") if ref else None
+    problem = ("InvalidParameters", "spec.parametersRef: parameters are not supported") if ref else None
     new = condition_for("Accepted", problem), condition_for("SupportedVersion", None)
     updated = conditions(one.status, one.metadata.generation, now, *new)
     return {"conditions": updated, "supportedFeatures": [{"name": name} for name in _FEATURES]}
 
 
 def condition_for(kind: str, problem: Problem | None, good: str = "") -> Condition:
-    """Returns a condition that is False with `problem`, or otherwise True with the reason `good`."""
+    """Returns a condition that is False with `failure`, or otherwise True with `true_reason`."""
     return Condition(kind, "False", *problem) if problem is not None else Condition(kind, "True", good or kind)
 
 
@@ -63,17 +63,17 @@ def listeners(states: Sequence[ListenerState], status: Obj, generation: int, now
 
 
 def _acceptance(states: Sequence[ListenerState], refused: Problem | None) -> Condition:
-    """An object with listeners is accepted if one of them is."""
+    """Returns the Accepted condition of a Gateway or ListenerSet, which needs at least one valid listener."""
     odd = [one for one in states if not one.is_usable]
     if refused is None and odd:
-        why = odd[0].refused or odd[0].unresolved or ("", "it takes no kind of route")
+        why = odd[0].refused or odd[0].unresolved or ("", "it supports no route kind")
         text = f"listener {odd[0].spec.name}: {why[1]}"
         return Condition("Accepted", str(len(odd) < len(states)), INVALID, text)
     return condition_for("Accepted", refused)
 
 
 def gateway(state: GatewayState, addresses: list[str], lack: Problem | None, now: float) -> Obj:
-    """Builds a Gateway's status. `lack` is why it has no address, or not the requested address."""
+    """Builds a Gateway's status. `address_failure` is why it has no address, or not the requested address."""
     one, own = state.gateway, state.own
     accepted = _acceptance(own, state.refused)
     if accepted.status == "False":
@@ -81,7 +81,7 @@ def gateway(state: GatewayState, addresses: list[str], lack: Problem | None, now
     new = [accepted, condition_for("Programmed", lack), condition_for("ResolvedRefs", state.unresolved)]
     validations = [client_validation(one, listener.port) for listener in one.spec.listeners]
     if any(found is not None and found.mode == "AllowInsecureFallback" for found in validations):
-        text = "clients get in with certificates that nobody has checked"
+        text = "clients are accepted even without a valid client certificate"
         new.append(Condition("InsecureFrontendValidationMode", "True", "ConfigurationChanged", text))
     return {
         "addresses": [
@@ -111,7 +111,7 @@ def listener_set(one: Gateway, parent: GatewayState, now: float) -> Obj:
 def _entries(
     one: Route | UntypedResource, where: str, about: str, new: Iterable[tuple[Obj, list[Condition]]], now: float
 ) -> list[Obj]:
-    """Our parts of a list in the status, after those of other controllers. `about` names the reference."""
+    """Returns `status[list_field]` with this controller's entries after those of other controllers."""
     present = one.status.get(where) or ()
     found = [each for each in present if each["controllerName"] != GATEWAY_CONTROLLER]
     ours = [each for each in present if each["controllerName"] == GATEWAY_CONTROLLER]
@@ -119,7 +119,7 @@ def _entries(
         before: Obj = next((each for each in ours if each[about] == ref), {})
         updated = conditions(before, one.metadata.generation, now, *states)
         found.append({about: ref, "controllerName": GATEWAY_CONTROLLER, "conditions": updated})
-    # Another controller may put its parts last, too: a write only for the order would be answered by the next one.
+    # Another controller may also put its entries last, so writing only to reorder them would cause an update loop.
     return list(present) if len(found) == len(present) and all(each in present for each in found) else found
 
 

@@ -36,7 +36,7 @@ log = logging.getLogger(__name__)
 
 COLLECTION = "/apis/autoscaling/v2/horizontalpodautoscalers"
 DEFAULT_STARTUP_DELAYS = StartupDelays()
-#: How often to try to write a Scale that others change at the same time.
+#: Attempts to update a Scale on conflicts.
 TRIES = 5
 
 
@@ -56,7 +56,7 @@ class ScalingError(Exception):
 
 @dataclass(slots=True)
 class _Reconciliation:
-    """One round for one autoscaler, and what it will write."""
+    """The state of one reconciliation of one HPA, from which its status is written."""
 
     found: Autoscaler
     now: float
@@ -103,7 +103,7 @@ class HorizontalPodAutoscalerController(ImperativeController):
         self._uids: dict[str, str] = {}
         self._histories: dict[str, ScalingHistory] = {}
         self._selectors = SelectorIndex[str]()
-        #: The revisions of the last status that was written for each.
+        #: The resourceVersion of each HPA's last status write.
         self._wrote: dict[str, int] = {}
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
@@ -111,7 +111,7 @@ class HorizontalPodAutoscalerController(ImperativeController):
 
     async def sync(self, key: str, now: float) -> float | None:
         hpa = self._autoscalers.get(key)
-        if hpa is None or hpa.metadata.uid != self._uids.get(key):  # it may have the name of a deleted one
+        if hpa is None or hpa.metadata.uid != self._uids.get(key):  # deleted, or recreated with the same name
             for kept in (self._histories, self._wrote, self._uids):
                 kept.pop(key, None)
             self._selectors.remove(key.partition("/")[0], key)
@@ -119,7 +119,7 @@ class HorizontalPodAutoscalerController(ImperativeController):
             return None
         self._uids[key] = hpa.metadata.uid
         if self._autoscalers.revision < self._wrote.get(key, 0):
-            return 1.0  # the status that is known here is old, and may hide that the target was scaled to zero
+            return 1.0  # the cached status is stale, and may hide that the target was scaled to zero
         status = hpa.status
         this = _Reconciliation(
             hpa, now, self._recorder, list(status.conditions or ()), list(status.currentMetrics or ())
@@ -152,7 +152,7 @@ class HorizontalPodAutoscalerController(ImperativeController):
         this.metrics, this.generation = [], this.found.metadata.generation or None
         history = self._histories.setdefault(key, ScalingHistory([(this.now, current)]))
         least = 1 if spec.minReplicas is None else spec.minReplicas
-        # These have a value without pods (KEP-2021). A target that people have scaled to zero stays there.
+        # These metrics have a value without pods (KEP-2021). A target that was manually scaled to zero stays there.
         has_value = any(metric.type in ("Object", "External") for metric in spec.metrics)
         is_waiting = is_true(this.conditions, "ScaledToZero") and (has_value or least > 0)
         if current == 0 and not is_waiting:
@@ -192,7 +192,7 @@ class HorizontalPodAutoscalerController(ImperativeController):
         this.desired = desired
 
     async def _scale(self, this: _Reconciliation) -> tuple[str, Obj]:
-        """Path and object of the target's Scale."""
+        """Returns the path and object of the target's scale subresource. Raises `ScalingError`."""
         target, namespace = this.found.spec.scaleTargetRef, this.found.metadata.namespace
         problem: Exception | None = None
         try:
@@ -214,7 +214,7 @@ class HorizontalPodAutoscalerController(ImperativeController):
         raise ScalingError(text)
 
     async def _ask(self, this: _Reconciliation, scale: Obj) -> ReplicaProposal:
-        """The result of the metric that needs most replicas. Raises ScalingError."""
+        """Returns the proposal of the metric that needs the most replicas. Raises `ScalingError`."""
         spec = this.found.spec
         situation = await self._situation(this, scale)
         proposals: list[ReplicaProposal] = []
@@ -242,7 +242,10 @@ class HorizontalPodAutoscalerController(ImperativeController):
         return best
 
     async def _situation(self, this: _Reconciliation, scale: Obj) -> ScaleTargetState:
-        """The pods of the target. Raises ScalingError if they are unknown, or if another autoscaler has them, too."""
+        """Lists the target's pods.
+
+        Raises `ScalingError` if its selector is invalid, or another HPA selects them too.
+        """
         text = str((scale.get("status") or {}).get("selector") or "")
         if not text:
             this.mark("ScalingActive", False, "InvalidSelector", "the HPA target's scale is missing a selector")

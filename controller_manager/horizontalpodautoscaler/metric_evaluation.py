@@ -21,7 +21,7 @@ MILLI = 10**6
 
 @dataclass(frozen=True, slots=True)
 class ScaleTargetState:
-    """The state of an HPA's scale target. `present` is its status.replicas, `wanted` its spec.replicas."""
+    """The state of an HPA's scale target."""
 
     namespace: str
     selector: str
@@ -45,7 +45,7 @@ class ReplicaProposal:
 class MetricError(Exception):
     """An HPA metric could not be evaluated.
 
-    The message is for the HPA's final Event; `reason` and `problem` are for the metric's own Event.
+    The message is for the HPA's final Event; `reason` and `detail` are for the metric's own Event.
     """
 
     def __init__(self, reason: str, problem: str, sentence: str) -> None:
@@ -68,8 +68,8 @@ async def measure(spec: MetricSpec, at: ScaleTargetState, sources: MetricsClient
             case "External":
                 return await _of_external(source, at, sources)
     except (KeyError, TypeError, AttributeError, ValueError) as error:
-        # Anybody can run a metrics server, so its answers may be invalid.
-        problem = f"the metrics API answers with something that is no metric: {error!r}"
+        # Metrics adapters are third-party servers, so their responses may be invalid.
+        problem = f"the metrics API returned an invalid response: {error!r}"
         raise MetricError(f"FailedGet{spec.type}Metric", problem, problem) from error
     problem = f'unknown metric source type "{spec.type}"'
     raise MetricError("InvalidMetricSourceType", problem, problem)
@@ -100,7 +100,8 @@ async def _of_resource(kind: str, source: Source, at: ScaleTargetState, sources:
         status["container"] = source.container
     middle = "container resource" if kind == "ContainerResource" and not is_average else "resource"
     text = f"{name} {middle}" + ("" if is_average else " utilization (percentage of request)")
-    return ReplicaProposal(wanted, text, {"type": kind, kind[0].lower() + kind[1:]: status})
+    status_field = "resource" if kind == "Resource" else "containerResource"
+    return ReplicaProposal(wanted, text, {"type": kind, status_field: status})
 
 
 async def _of_pods(source: Source, at: ScaleTargetState, sources: MetricsClient) -> ReplicaProposal:

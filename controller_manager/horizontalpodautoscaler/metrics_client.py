@@ -102,7 +102,7 @@ class MetricsClient:
             response = await self._client.get(path, params, MAX_RESPONSE_BYTES)
         except failures(ValueError) as error:
             message = str(error) or type(error).__name__
-            if message == "404 page not found":  # nobody serves this API
+            if message == "404 page not found":  # the API is not registered
                 group, *_, resource = path.removeprefix("/apis/").split("/")
                 message = f"the server could not find the requested resource (get {resource}.{group})"
             raise MetricUnavailableError(f"unable to fetch metrics from {api} metrics API: {message}") from error
@@ -115,7 +115,7 @@ class MetricsClient:
         return items
 
     async def _custom(self) -> str:
-        """The path of the served version; read anew each time, since metrics servers come and go."""
+        """Returns the path of the served custom metrics API version. Not cached, since adapters come and go."""
         start = "unable to fetch metrics from custom metrics API: "
         try:
             group = await self._client.get(f"/apis/{CUSTOM}", max_bytes=MAX_RESPONSE_BYTES)

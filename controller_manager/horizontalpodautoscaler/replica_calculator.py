@@ -1,6 +1,6 @@
 """Computes the number of replicas that a metric demands. Pure.
 
-Amounts are whole thousandths. Pods without usable metrics must never cause a bigger change: if the others demand more
+Values are in milli-units. Pods without usable metrics must never cause a bigger change: if the others demand more
 replicas, these pods count as idle; if they demand fewer, as busy.
 """
 
@@ -22,7 +22,7 @@ class MetricUnavailableError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class PodMetric:
-    """A pod's metric value, averaged over the `window` seconds that end `at`."""
+    """A pod's metric value, averaged over the `window` seconds before `timestamp`."""
 
     value: int
     at: float = 0.0
@@ -57,9 +57,9 @@ class MetricUsage:
     utilization: int | None = None
 
 
-#: The wanted number of replicas, and why.
+#: The desired replica count, and the usage that it is based on.
 Proposal = tuple[int, MetricUsage]
-#: The use, from the values of pods.
+#: Computes the usage from metric values by pod name.
 Measure = Callable[[Mapping[str, int]], MetricUsage]
 
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from controller_manager.horizontalpodautoscaler.views import Behavior, Rules
 
 UP_FACTOR, UP_MINIMUM = 2, 4
-#: Validation allows no longer window and no longer period than these.
+#: The maximum stabilization window and policy period that validation allows, in seconds.
 LONGEST_WINDOW, LONGEST_PERIOD = 3600.0, 1800.0
 
 #: A time, and a number of replicas.
@@ -90,7 +90,7 @@ def next_step(
 
 
 def _bounded(wanted: int, allowed: ReplicaBounds, up: int, down: int | None) -> tuple[int, tuple[str, str]]:
-    """Limits the size to `allowed`, and to what the policies permit now."""
+    """Clamps the replica count to `bounds` and the rate limits. Also returns ScalingLimited's (reason, message)."""
     most, too_many = (up, TOO_FAST_UP) if up < allowed.most else (allowed.most, TOO_MANY)
     least, too_few = (down, TOO_FAST_DOWN) if down is not None and down > allowed.least else (allowed.least, TOO_FEW)
     if wanted < least:

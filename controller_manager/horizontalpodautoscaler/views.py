@@ -1,4 +1,4 @@
-"""What the autoscaler reads: itself, the pods it counts, and the Scale of its target."""
+"""Typed views of the objects that the HPA controller reads."""
 
 from msgspec import Struct
 

@@ -1,5 +1,5 @@
-"""Serves Ingresses: decides where requests go, and publishes it for the proxies on the nodes.
+"""Implements Ingress: computes the routes and publishes them for the node proxies.
 
-Begin with `routing.py`, which makes routes from Ingresses; `controller.py` writes them. `kube_proxy/http` carries them
-out.
+Begin with `routing.py`, which translates Ingresses into routes; `controller.py` writes them. `kube_proxy/http` serves
+them.
 """

@@ -26,7 +26,7 @@ class KeyPairCache:
     """Validates the key pairs of TLS Secrets. Caches results and failures, since a check takes milliseconds."""
 
     def __init__(self) -> None:
-        #: For each pair its PEM text, and what is wrong with it.
+        #: Key pair -> (PEM, error message).
         self._known: dict[_Pair, tuple[str, str]] = {}
         self._used: dict[_Pair, tuple[str, str]] = {}
 
@@ -34,7 +34,7 @@ class KeyPairCache:
         """Validates uncached Secrets, yielding after each so that other tasks, such as Lease renewal, can run."""
         for secret in secrets:
             if secret is not None and not any(_pair(secret.data) in one for one in (self._used, self._known)):
-                with suppress(ValueError):  # `chain_and_key` is asked again, and says what is wrong
+                with suppress(ValueError):  # the cached error is raised again at the next call
                     self.chain_and_key(secret.data)
                 await asyncio.sleep(0)
 
@@ -126,19 +126,19 @@ def _checked(certificate: str, private_key: str) -> str:
     try:
         chain = x509.load_pem_x509_certificates(base64.b64decode(certificate))
     except ValueError as error:
-        raise ValueError("tls.crt is no certificate in PEM format") from error
+        raise ValueError("tls.crt is not a certificate in PEM format") from error
     try:
         key = load_key(base64.b64decode(private_key))
     except (ValueError, TypeError, UnsupportedAlgorithm) as error:
-        raise ValueError("tls.key is no unencrypted private key in PEM format") from error
+        raise ValueError("tls.key is not an unencrypted private key in PEM format") from error
     if key.public_key() != chain[0].public_key():
-        raise ValueError("tls.key does not belong to the first certificate of tls.crt")
+        raise ValueError("tls.key does not match the first certificate of tls.crt")
     plain = key.private_bytes(_ENCODING, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
     pem = b"".join(one.public_bytes(_ENCODING) for one in chain) + plain
-    try:  # as a server would: OpenSSL refuses keys that are too short, for example
+    try:  # load it as a server would: OpenSSL rejects short keys, for example
         load_pair(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), pem)
     except ssl.SSLError as error:
-        raise ValueError(f"OpenSSL refuses it: {error.reason}") from error
+        raise ValueError(f"OpenSSL rejects it: {error.reason}") from error
     if not signs(key):
-        raise ValueError("tls.key makes no valid signatures")
+        raise ValueError("tls.key does not produce valid signatures")
     return pem.decode()

@@ -42,8 +42,9 @@ ALL = "ingresses"
 SINCE = "skiff.dev/since"
 #: The Service in front of the nodes' proxies.
 PROXIES = f"{NAMESPACE}/{SERVICE}"
-SECRETS, SERVICES = (f"/api/v1/namespaces/{NAMESPACE}/{kind}" for kind in ("secrets", "services"))
-#: A Gateway's status has room for so many. With those of all nodes, each node's change would rewrite all Ingresses.
+SECRETS = f"/api/v1/namespaces/{NAMESPACE}/secrets"
+SERVICES = f"/api/v1/namespaces/{NAMESPACE}/services"
+#: The most addresses that a Gateway's status allows. Listing all nodes would rewrite every Ingress on each node change.
 MAX_ADDRESSES = 16
 
 
@@ -63,7 +64,7 @@ class IngressController(Controller):
         self._troubles = ErrorIsolator(self.name)
         #: The Services and Namespaces that the last routes looked up, found or not. No others can change them.
         self._asked = {PROXIES}
-        #: Ingress -> what its events have said.
+        #: Ingress key -> the warnings already reported as events.
         self._said: dict[str, list[routing.WarningEvent]] = {}
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
@@ -124,13 +125,13 @@ class IngressController(Controller):
         return Plan([events], soonest(self._troubles.look_again, expiry.requeue_after), apart)
 
     def _since(self, ingress: Ingress) -> int:
-        """Tells which of two Ingresses came first, also when they were created in the same second."""
+        """Returns the resourceVersion at first publication, which orders Ingresses created in the same second."""
         published = self._secrets.get(f"{NAMESPACE}/{secret_name(ingress.metadata.key)}")
         noted = published.metadata.annotations.get(SINCE, "") if published is not None else ""
         return parse_unsigned(noted) or int(ingress.metadata.resourceVersion or 0)
 
     def _publish(self, ingress: Ingress, outcome: IngressRouting) -> list[Action]:
-        """The Secret that the nodes read."""
+        """Creates or updates the Secret from which the nodes read an Ingress's routes."""
         key = ingress.metadata.key
         name, data = secret_name(key), pack(outcome.document)
         found = self._secrets.get(f"{NAMESPACE}/{name}")
@@ -157,20 +158,22 @@ class IngressController(Controller):
         return found
 
     def _warn_of_missing_classes(self, served: Mapping[str, Ingress]) -> list[Action]:
-        """Manifests often name the class of their author's cluster; an event tells why nobody serves the Ingress."""
+        """Returns warning events for Ingresses whose IngressClass does not exist, as in manifests from other
+        clusters.
+        """
         there = ", ".join(sorted(name for name, _ in self._classes.items())) or "none"
         actions: list[Action] = []
         for name, ingress in self._ingresses.items():
             wanted = class_of(ingress)
             is_served = bool(ingress.status.loadBalancer.ingress)  # some controllers need no IngressClass
             if name not in served and self._classes.get(wanted) is None and not is_served:
-                what = f'IngressClass "{wanted}" not found' if wanted else "no IngressClass is named"
-                text = f"{what}, so nobody serves this; there are: {there}"
+                what = f'IngressClass "{wanted}" not found' if wanted else "no ingressClassName is set"
+                text = f"{what}, so no controller serves this Ingress; available classes: {there}"
                 actions += self._complain(ingress, [("ClassNotFound", text)])
         return actions
 
     def _complain(self, ingress: Ingress, complaints: list[routing.WarningEvent]) -> list[Action]:
-        """Events for new complaints; earlier ones are not repeated."""
+        """Returns events for the warnings that were not reported yet."""
         reported = self._said.get(ingress.metadata.key, [])
         reference = reference_to("networking.k8s.io/v1", "Ingress", ingress.metadata)
         self._said[ingress.metadata.key] = complaints
@@ -186,7 +189,10 @@ def _secrets_of(ingress: Ingress) -> list[str]:
 
 
 def _published(secret: Secret) -> list[str]:
-    """Only our namespace counts: users can create Secrets of these types in theirs."""
+    """Indexes published route Secrets.
+
+    Only the proxy namespace counts, since users can create such Secrets in theirs.
+    """
     return [ALL] if secret.type.startswith("skiff.dev/") and secret.metadata.namespace == NAMESPACE else []
 
 
@@ -223,7 +229,7 @@ def proxy_service_spec(ports: Sequence[Obj], policy: str = "Local") -> Obj:
 
 
 def _sync_proxy_service(is_needed: bool, present: Service | None) -> list[Action]:
-    """The Service that leads to the nodes' proxies."""
+    """Creates or deletes the LoadBalancer Service of the node proxies."""
     if not is_needed:
         return [] if present is None else [Delete(f"{SERVICES}/{SERVICE}", present.metadata.uid)]
     if present is not None:

@@ -162,7 +162,7 @@ class HostOwners:
         for host in overlapping(request.host):
             owners = self._owners.get(host)
             if not owners or min(owners.values()) >= oldest:
-                continue  # a wildcard has no say over names that were taken before it
+                continue  # a wildcard does not cover names that were claimed before it
             oldest = min(owners.values())
             is_delegated = any((owner, host) in request.delegated_by for owner in owners)
             if not is_delegated and not any(self._shares(owner, host, request.namespace) for owner in owners):

@@ -101,10 +101,10 @@ class IngressClass(Struct, frozen=True):
 
 log = logging.getLogger(__name__)
 
-#: appProtocol of a Service's port -> how the proxy speaks to it (KEP-3726).
+#: appProtocol of a Service port -> the proxy's backend protocol (KEP-3726).
 PROTOCOLS = {"kubernetes.io/h2c": "h2c", "grpc": "h2c", "https": "https", "kubernetes.io/wss": "https"}
 
-#: In a regular expression, what comes after the beginning that all its paths have.
+#: Matches the part of a regular expression after its literal prefix.
 _VARIOUS = re.compile(r"([^\w/-]|.[?*{|]).*")
 
 NO_BACKEND, NO_CERTIFICATE, TAKEN, BAD_PATH = "BackendNotFound", "InvalidCertificate", "AlreadyTaken", "InvalidPath"
@@ -120,7 +120,7 @@ _ADVICE = f"need more than the {MAX_BYTES >> 20} MiB that an Ingress can have; d
 WarningEvent = tuple[str, str]
 #: By host.
 Rules = dict[str, list[RouteRule]]
-#: Finds the application for a host and path, among the rules of all Ingresses, on behalf of a namespace.
+#: Finds the backend for a host and path among the rules of all Ingresses, on behalf of a namespace.
 Lookup = Callable[[str, str, str], RouteBackend]
 
 
@@ -130,7 +130,7 @@ class Objects:
 
     service: Callable[[str], Service | None]
     secret: Callable[[str], Secret | None]
-    #: PEM from a Secret's data. Raises ValueError that says what is wrong.
+    #: Returns the PEM chain and key from a Secret's data. Raises ValueError if they are invalid.
     chain_and_key: Callable[[Mapping[str, str]], str]
     namespace_labels: Callable[[str], Mapping[str, str]] = lambda name: {}
     published: Published = field(default_factory=Published)
@@ -147,7 +147,8 @@ def route(
     ordered = sorted(ingresses, key=lambda one: (one.metadata.creationTimestamp or "", since(one), one.metadata.key))
     owners: dict[tuple[str, str, str], IngressRouting] = {}
     routings = [IngressRouting(ingress, objects, owners) for ingress in ordered]
-    # New hosts go by the last write, since an old Ingress may have been edited after a newer one was created.
+    # New hosts are claimed in order of the last write, since an old Ingress may have been edited after a newer one was
+    # created.
     by_write = sorted(routings, key=lambda one: one.resource_version)
     requests = (request for one in by_write if not one.is_solver for request in one.requests.values())
     host_table = HostOwners(objects.published, requests)
@@ -157,7 +158,7 @@ def route(
     _each(routings, lambda one: one.read_annotations(hosts, passwords.setdefault(one.namespace, {})))
     _each(routings, IngressRouting.claim_paths)
     _each(routings, IngressRouting.add_default_or_canary)
-    owners.clear()  # or all would refer to each other, and wait for the garbage collector
+    owners.clear()  # breaks reference cycles
     served: Rules = {}
     for host, rules in (pair for one in routings for pair in one.rules.items()):
         served.setdefault(host, []).extend(rules)
@@ -179,26 +180,26 @@ def _uncertified_hosts(routings: list["IngressRouting"]) -> dict[tuple[str, str]
 
 
 def _each(routings: Iterable["IngressRouting"], step: Callable[["IngressRouting"], None]) -> None:
-    """Ends the step of one Ingress if it fails in a way nobody expected: all others are served, too."""
+    """Runs a step for each Ingress. An unexpected error affects only that Ingress."""
     for one in routings:
         try:
             step(one)
-        except Exception as error:  # whatever it is, it is the trouble of this Ingress only
-            log.exception("Ingress %s is served in part", one.key)
-            one.complaints.append((FAILED, f"served in part: {type(error).__name__}: {error}"[:MAX_PATH]))
+        except Exception as error:  # isolates the failure to this Ingress
+            log.exception("Ingress %s is only partially served", one.key)
+            one.complaints.append((FAILED, f"partially served: {type(error).__name__}: {error}"[:MAX_PATH]))
         one.complaints = list(dict.fromkeys(one.complaints))
 
 
 class IngressRouting:
-    """The translation of one Ingress into proxy configuration (`document`) and warnings (`complaints`).
+    """The translation of one Ingress into proxy configuration (`document`) and `warnings`.
 
-    `route` runs each step for all Ingresses before the next step.
+    `translate_ingresses` runs each step for all Ingresses before the next step.
     """
 
     def __init__(
         self, ingress: Ingress, objects: Objects, owners: dict[tuple[str, str, str], "IngressRouting"]
     ) -> None:
-        """All share `owners`, which says who has a host, path and kind of path."""
+        """`owners` is shared by all instances, and maps (host, path, path type) to the Ingress that owns it."""
         self._ingress, self._objects, self._owners = ingress, objects, owners
         self.key, self.namespace = ingress.metadata.key, ingress.metadata.namespace
         self.rules: Rules = {}
@@ -285,7 +286,7 @@ class IngressRouting:
                 self.complaints.append((nginx.INVALID, text))
 
     def _add_default(self) -> None:
-        """Where another Ingress has a route for all paths, that one stays."""
+        """Adds spec.defaultBackend for each host for which no Ingress has a catch-all path."""
         spec = self._ingress.spec
         if spec.defaultBackend is None:
             return
@@ -327,14 +328,17 @@ class IngressRouting:
         return any(not covering.isdisjoint(one.hosts or [host]) for one in self._ingress.spec.tls)
 
     def _backend(self, namespace: str, wanted: ServiceBackend | None) -> RouteBackend:
-        """Without a port it is the Service's first one."""
+        """Resolves a Service backend, by default to its first TCP port.
+
+        Records a warning and returns ABSENT on failure.
+        """
         service = self._objects.service(f"{namespace}/{wanted.name}") if wanted is not None else None
         if wanted is None:
-            text = "a backend is a resource, and only Services are possible"
+            text = "resource backends are not supported, only Services"
         elif service is None:
             text = f'service "{wanted.name}" not found'
         elif service.spec.type == "ExternalName":
-            text = f'service "{wanted.name}" is of type ExternalName, which is not followed'
+            text = f'service "{wanted.name}" is of type ExternalName, which is not supported'
         elif annotation := _foreign_access_control(service):
             text = f'annotation {annotation} of service "{wanted.name}" may restrict access in a way that skiff cannot'
             self.complaints.append((nginx.UNENFORCEABLE, f"{text} enforce; {nginx.CLOSED}"))
@@ -424,7 +428,10 @@ class IngressRouting:
     def _certificates(
         self, owners: dict[str, tuple[str, str]], uncertified: dict[tuple[str, str], set[str]], room: int
     ) -> Iterator[routes.SiteCertificate]:
-        """`owners`: host -> the Ingress whose certificate it has, and this certificate. `room`: bytes for them all."""
+        """Yields the Ingress's valid certificates, as far as they fit into `free_bytes`.
+
+        `owners` maps each host to the key of the Ingress that provides its certificate, and that certificate.
+        """
         key, aliases = self.key, self._wishes.aliases
         for tls in self._ingress.spec.tls:
             if not tls.secretName:
@@ -477,7 +484,7 @@ def _open_backend(served: Rules, name: str, path: str, namespace: str) -> RouteB
     A protected rule is never its own authentication server, and neither is another namespace's catch-all.
     """
     for at in (name, f"*.{name.partition('.')[2]}", ""):
-        # Those with headers are for a canary's own requests.
+        # Rules with header matches belong to canaries.
         for rule in sorted((one for one in served.get(at, ()) if not one.headers), key=lambda one: one.rank):
             filters = rule.filters or routes.RouteFilters()
             if path == rule.path or (rule.kind == "prefix" and path.startswith(f"{rule.path}/")):
@@ -486,7 +493,7 @@ def _open_backend(served: Rules, name: str, path: str, namespace: str) -> RouteB
                 backend = rule.shares[0].backend if is_open and rule.shares else ABSENT
                 return backend if at == name or backend.namespace == namespace else ABSENT
             if rule.kind == "start" and path.lower().startswith(_VARIOUS.sub("", rule.path.lower())):
-                return ABSENT  # maybe this one is meant, and what serves the host's other paths lets everybody in
+                return ABSENT  # this regex may match, and the host's fallback backend might allow every request
     return ABSENT
 
 
@@ -513,7 +520,7 @@ def _document(
 
 
 def _protocol(port: ServicePort) -> str:
-    """Most charts set no `appProtocol`. Then the port's number and name decide, as for Traefik."""
+    """Returns a Service port's protocol. Without `appProtocol`, the port number and name decide, as in Traefik."""
     if port.appProtocol is None:
         return "https" if port.port == 443 or port.name.startswith("https") else "http"
     return PROTOCOLS.get(port.appProtocol.lower(), "http")

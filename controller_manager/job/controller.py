@@ -37,8 +37,8 @@ from kubeclient.runner import Controller
 
 #: The prefix of keys for pods without a known Job; the pod's name follows.
 _POD = "pod:"
-#: What ends in the same second counts together, as with upstream, which waits so long after the first change of a pod.
-#: Otherwise the first of several pods that fail at once would have the others deleted, or a new index begun.
+#: Pods that finish within this period are evaluated together, as in upstream. Otherwise the first of several
+#: simultaneous failures would get the other pods deleted, or start a new index.
 BATCH_SECONDS = 1.0
 
 
@@ -46,7 +46,7 @@ class JobController(Controller):
     """Runs each Job's pods to completion and tracks them in its status."""
 
     name = "job"
-    max_delay = 60.0  # as in upstream: Jobs often wait for room in a quota, and no watch tells of that
+    max_delay = 60.0  # as in upstream: Jobs often wait for quota, which triggers no sync
 
     def __init__(self, informers: InformerFactory) -> None:
         self._jobs = informers.of(COLLECTION, Job)
@@ -87,7 +87,7 @@ class JobController(Controller):
                 metadata["finalizers"] = [FINALIZER]
         counts = JobPodCounts(job, pods, now)
         backoff = self._backoffs.get(job.metadata.key)
-        if backoff is None or backoff.job != job.metadata.uid:  # this one may have the name of a deleted one
+        if backoff is None or backoff.job != job.metadata.uid:  # new, or recreated with the same name
             backoff = self._backoffs[job.metadata.key] = Backoff(job.metadata.uid)
         backoff.note(counts.new_succeeded, counts.new_failed, now)
         outcome = ending(counts)
@@ -97,7 +97,7 @@ class JobController(Controller):
             backoff.decided_at = now if backoff.decided_at is None else backoff.decided_at
             if (wait := backoff.decided_at + BATCH_SECONDS - now) > 0:
                 return Plan([claims], wait)
-        if outcome is None:  # the next pod that ends has a second of its own
+        if outcome is None:  # the next finished pod starts a new batch period
             backoff.decided_at = None
         changes = PodChanges()
         if outcome is None and job.metadata.deletionTimestamp is None and not claims:
@@ -140,8 +140,10 @@ def _next_status(counts: JobPodCounts, outcome: Condition | None, now: float) ->
     uncounted, done, released = counts.note(outcome)
     marked, start, when = list(old.conditions), old.startTime, timestamps.format(now)
     if outcome is None and (job.spec.suspend or old.has("Suspended") is not None):
-        word = "Suspended" if job.spec.suspend else "Resumed"
-        mark = Condition("Suspended", str(job.spec.suspend), f"Job{word}", f"Job {word.lower()}", lastProbeTime=when)
+        if job.spec.suspend:
+            mark = Condition("Suspended", "True", "JobSuspended", "Job suspended", lastProbeTime=when)
+        else:
+            mark = Condition("Suspended", "False", "JobResumed", "Job resumed", lastProbeTime=when)
         marked, start = conditions.set_condition(old.conditions, mark, now), None  # a resumed Job starts anew
     start = start or (None if job.spec.suspend else when)
     completion = None
@@ -221,6 +223,6 @@ class TtlAfterFinishedController(Controller):
         left = timestamps.parse_or(end.lastTransitionTime, now) + job.spec.ttlSecondsAfterFinished - now
         if left > 0:
             return Plan(requeue_after=left)
-        # Also compares the version: somebody may have extended the time.
+        # The resourceVersion precondition guards against a concurrently extended TTL.
         meta = job.metadata
         return Plan([[Delete(job.metadata.path(COLLECTION), meta.uid, meta.resourceVersion, propagation="Foreground")]])

@@ -81,7 +81,7 @@ class Backoff:
     #: The Job's uid.
     job: str
     failed: dict[str, float] = field(default_factory=dict)
-    #: When pods that ended first decided how the Job ends, or counted for `maxFailedIndexes`, while others ran.
+    #: When finished pods first determined the Job's outcome, or counted for `maxFailedIndexes`, while others still ran.
     decided_at: float | None = None
 
     def note(self, succeeded: Iterable[Pod], failed: Iterable[Pod], now: float) -> None:

@@ -1,1 +1,1 @@
-"""Gives addresses to Services of type LoadBalancer. `assignment.py` decides who gets which."""
+"""Assigns IP addresses to Services of type LoadBalancer. `assignment.py` has the allocation logic."""

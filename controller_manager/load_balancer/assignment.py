@@ -14,10 +14,10 @@ from kubeclient.contracts import host_ports
 from kubeclient.contracts.host_ports import CHECK_REQUEST, Port
 from kubeclient.contracts.load_balancers import LoadBalancerIPPool
 
-#: What all Services together may have on the nodes: each port is an annotation of every Node, and these are limited to
-#: 256 kB (`host_ports.MAX_RESPONSE_LENGTH`).
+#: The limit on host ports of all Services together: each port is an annotation on every Node, and annotations are
+#: limited to 256 kB (`host_ports.MAX_RESPONSE_LENGTH`).
 MAX_PORTS = 1500
-#: A message names so many ports or addresses, and the number of the others.
+#: The most ports or addresses that a message lists; the rest are counted.
 MAX_NAMED = 10
 
 
@@ -52,7 +52,7 @@ class Host:
 class AddressAssignment:
     """The addresses assigned to a LoadBalancer Service.
 
-    `complaint` is why some or all are missing. `waits_for` names a precondition that usually resolves itself.
+    `error` is why some or all are missing. `waits_for` names a precondition that usually resolves itself.
     """
 
     addresses: tuple[str, ...] = ()
@@ -67,7 +67,7 @@ class PortOwners:
 
     at: dict[tuple[str, Port], str] = field(default_factory=dict)
     on_nodes: dict[Port, str] = field(default_factory=dict)
-    #: What load balancers have by their status, or get in this decision.
+    #: Ports that load balancers hold according to their status, or are assigned in this sync.
     given: dict[tuple[str, Port], str] = field(default_factory=dict)
 
     def outside(self, address: str, port: Port, key: str) -> str:
@@ -94,7 +94,7 @@ def bounded(requests: Sequence[AddressRequest]) -> tuple[list[AddressRequest], d
 
 
 def on_nodes(wish: AddressRequest, hosts: Sequence[Host], claims: PortOwners) -> AddressAssignment:
-    """Assigns node IPs to a Service and records its ports in `claims`. Call it in order of precedence."""
+    """Assigns node IPs to a Service and records its ports in `port_owners`. Call it in order of precedence."""
     eligible = [host for host in hosts if host.address and host.family in wish.families]
     eligible = [host for host in eligible if wish.local_nodes is None or host.name in wish.local_nodes]
     # If no node is ready, the old addresses are still the best that clients can try.
@@ -125,7 +125,7 @@ def _waiting_reason(wish: AddressRequest) -> str:
 
 
 def _holder(wish: AddressRequest, host: Host, port: Port, claims: PortOwners) -> str:
-    """A load balancer that has the address keeps it, whatever others ask for later."""
+    """Returns what else uses a port of the host, or "". A load balancer that already has the address keeps it."""
     other = claims.given.get((host.address, port), "")
     if not other and host.address not in wish.present:
         other = claims.outside(host.address, port, wish.key)
@@ -141,12 +141,12 @@ def from_pool(
 ) -> dict[str, AddressAssignment]:
     """Assigns each Service one pool address per IP family.
 
-    `used` maps reserved addresses to their owners. `named` maps `externalIPs` to the keys of their Services; a load
-    balancer that already has such an address keeps it.
+    `reserved` maps reserved addresses to their owners. `external_ips` maps `externalIPs` to the keys of their Services;
+    a load balancer that already has such an address keeps it.
     """
     owners = {address: f"Service {request.key}" for request in reversed(requests) for address in request.present} | used
     assignments: dict[str, AddressAssignment] = {}
-    # All Services share one pass through the pool: an address that one has passed over stays in use.
+    # All Services share one iterator over the pool: an address that was skipped once is still in use.
     rest = {family: pool.of_family(family) for family in pool.sizes}
     naming = {key for address, keys in named.items() if address for key in keys}
     nodes = {host.name: host.is_ready for host in hosts}
@@ -154,7 +154,7 @@ def from_pool(
     for request in requests:
         owner_of = partial(_owner, wish=request, owners=owners, named=named)
         families = [family for family in request.families if family in pool.sizes]
-        # But one in `externalIPs` is free for the Service that names it.
+        # Exception: an address in `externalIPs` is free for the Service that lists it.
         untried = pool.of_family if request.key in naming else rest.__getitem__
         chosen = [_choose(request, family, pool, owner_of, untried(family)) for family in families]
         addresses = tuple(address for address, _ in chosen if address)
@@ -172,7 +172,7 @@ def from_pool(
 
 
 def _owner(address: str, wish: AddressRequest, owners: Mapping[str, str], named: Mapping[str, Set[str]]) -> str:
-    """Who keeps this load balancer from having the address; "" if nobody does."""
+    """Returns the node or other Service that holds the address, or ""."""
     others = named.get(address, set()) - {wish.key} if address not in wish.present else set()
     owner = owners.get(address) or (f"Service {min(others)}" if others else "")
     return "" if owner == f"Service {wish.key}" else owner
@@ -181,7 +181,7 @@ def _owner(address: str, wish: AddressRequest, owners: Mapping[str, str], named:
 def _choose(
     wish: AddressRequest, family: str, pool: LoadBalancerIPPool, owner_of: Callable[[str], str], untried: Iterator[str]
 ) -> tuple[str, str]:
-    """(address, "") or ("", why there is none)"""
+    """Returns (address, ""), or ("", error message) if no address can be assigned."""
     if wish.requested and (":" in wish.requested) == (family == "IPv6"):
         if not (requested := pool.find(wish.requested)):
             return "", f"spec.loadBalancerIP: {wish.requested} is not in the cluster's pool"

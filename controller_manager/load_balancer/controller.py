@@ -87,7 +87,7 @@ class LoadBalancerController(Controller):
             results |= {request.key: assignment.on_nodes(request, hosts, claims) for request in requests}
         else:
             results = assignment.from_pool(requests, hosts, self._pool, *self._used(self._pool))
-            requests, claims = [], PortOwners()  # addresses of the pool have all their ports
+            requests, claims = [], PortOwners()  # pool addresses have no port conflicts
         # Services belong to many users: a rejected write for one Service or node must not stop the others.
         apart: list[Batches] = []
         for _, node in sorted(self._nodes.items()):
@@ -109,7 +109,7 @@ class LoadBalancerController(Controller):
         return AddressRequest(key, ports, _present(service), home, spec.loadBalancerIP, tuple(families(service)), nodes)
 
     def _used(self, pool: LoadBalancerIPPool) -> tuple[dict[str, str], dict[str, set[str]]]:
-        """All nodes' addresses, and those that Services have in `externalIPs`, with who has them."""
+        """Returns the node addresses and the Services' `externalIPs`, each with their owners."""
         nodes = {one.address: f"node {name}" for name, node in self._nodes.items() for one in node.status.addresses}
         named: dict[str, set[str]] = {}
         for service in self._services.indexed("external", ALL):
@@ -118,7 +118,7 @@ class LoadBalancerController(Controller):
         return nodes, named
 
     def _claims(self, ours: list[Service], requests: Iterable[AddressRequest], hosts: Iterable[Host]) -> PortOwners:
-        """What Services have as load balancers, and by their node ports and external addresses."""
+        """Returns the ports that Services hold as load balancers, as nodePorts and on external IPs."""
         claims = PortOwners()
         for service in reversed(ours):
             shown = service.status.loadBalancer.ingress
@@ -137,8 +137,13 @@ class LoadBalancerController(Controller):
         """The actions that update the Service's status, and then record events about the changes."""
         meta, status = service.metadata, service.status
         if not (verdict.addresses or verdict.complaint or verdict.waits_for or _present(service)):
-            return []  # the nodes have not answered yet
-        reason = FAILED if verdict.complaint else WAITING if verdict.waits_for else ENSURED
+            return []  # the nodes have not checked their ports yet
+        if verdict.complaint:
+            reason = FAILED
+        elif verdict.waits_for:
+            reason = WAITING
+        else:
+            reason = ENSURED
         text = verdict.complaint or (f"waiting for {verdict.waits_for}" if verdict.waits_for else "")
         current = Condition(READY, "True" if verdict.addresses else "False", reason, text)
         conditions = set_condition(status.conditions, current, now)
@@ -151,7 +156,7 @@ class LoadBalancerController(Controller):
         is_settled = ingress == status.loadBalancer.ingress and verdict.home == home
         if is_settled and conditions == status.conditions:
             return []
-        # With the version that was read, since others may have changed their conditions meanwhile.
+        # Guarded by resourceVersion, since other controllers may have changed their conditions meanwhile.
         metadata: dict[str, object] = {"resourceVersion": meta.resourceVersion}
         if verdict.home != home:
             metadata["annotations"] = {ANNOUNCING_NODE_ANNOTATION: verdict.home or None}

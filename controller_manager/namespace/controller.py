@@ -1,8 +1,8 @@
-"""Empties a namespace that is being deleted, kind by kind, and removes its finalizer once nothing is left.
+"""Deletes the contents of a terminating namespace, and removes its finalizer once nothing is left.
 
-As in upstream, conditions of the namespace tell what is left. While something is left, only its kinds are looked at
-again; a namespace that waits for a finalizer, perhaps for weeks, costs next to nothing. Before the namespace goes, all
-kinds are looked at, and read from discovery anew, since further ones may have appeared.
+As in upstream, the namespace's conditions report what remains. Retries only list the resources that still had objects,
+so a namespace that waits weeks for a finalizer is cheap. Before finalizing, all resources are discovered and checked
+again, since new ones may have appeared.
 """
 
 from collections.abc import Callable, Sequence
@@ -23,7 +23,7 @@ from kubeclient.views import Meta
 
 NAMESPACES, FINALIZER = "/api/v1/namespaces", "kubernetes"
 MAX_CONCURRENCY = 8
-#: So long after a deletion, another apiserver may still let somebody create an object in the namespace.
+#: For this long after a deletion, another apiserver may still admit new objects into the namespace.
 PROPAGATION_SECONDS = 5.0
 STALE = "Discovery failed for some groups, {} failing: unable to retrieve the complete list of server APIs: {}"
 
@@ -35,7 +35,7 @@ class RemainingContent:
     counts: dict[str, int] = field(default_factory=dict)  # "pods." -> how many
     finalizers: dict[str, int] = field(default_factory=dict)
     failures: list[str] = field(default_factory=list)
-    #: Failures if the time that pods have to end is over.
+    #: Messages about remaining objects without finalizers. They count as failures after the grace period.
     held_by_nobody: list[str] = field(default_factory=list)
     discovery: str = ""
     longest_grace: int = 0
@@ -59,7 +59,7 @@ class NamespaceController(ImperativeController):
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
         def shown(one: Namespace) -> tuple[object, ...]:
-            # Not the words of failures: they may differ each time, and then each round would bring the next at once.
+            # Ignore failure messages: they may differ each time, and each sync would immediately trigger the next.
             left = [condition.message for condition in one.status.conditions if not condition.type.endswith("Failure")]
             return one.metadata.uid, one.metadata.deletionTimestamp, one.spec, left
 
@@ -80,11 +80,11 @@ class NamespaceController(ImperativeController):
             remains = await self._empty(key)
         if remains.is_clean:
             if namespace.spec.finalizers != [FINALIZER] or namespace.metadata.finalizers:
-                current = await self._report(namespace, remains, now) or current  # people will ask why it stays
+                current = await self._report(namespace, remains, now) or current  # explain why it is still terminating
             return await self._finalize(current, lasted)
         self._left[key] = remains.kinds
         await self._report(namespace, remains, now)
-        # A group's server or a webhook may be back at once or after days: with each attempt the time so far doubles.
+        # An extension apiserver or webhook may recover at once or after days, so the delay doubles with each attempt.
         wait = lasted if remains.discovery or remains.failures else remains.longest_grace / 2 + 1
         return max(1.0, min(wait, 15.0))
 
@@ -92,13 +92,16 @@ class NamespaceController(ImperativeController):
         if lasted < PROPAGATION_SECONDS:
             known = await self._client.find(f"{NAMESPACES}/default/endpoints/kubernetes") or {}
             if sum(len(one.get("addresses") or ()) for one in known.get("subsets") or ()) > 1:
-                return PROPAGATION_SECONDS - lasted  # and then everything is looked at once more
+                return PROPAGATION_SECONDS - lasted  # then all resources are checked again
         spec = {"finalizers": [f for f in (current.get("spec") or {}).get("finalizers") or () if f != FINALIZER]}
         await self._client.replace(f"{NAMESPACES}/{current['metadata']['name']}/finalize", {**current, "spec": spec})
         return None
 
     async def _empty(self, key: str) -> RemainingContent:
-        """A namespace stays while a group's own server is down, which may have objects in it."""
+        """Deletes all objects in a namespace.
+
+        An unavailable aggregated API blocks completion, since it may hold objects.
+        """
         stale: set[str] = set()
         try:
             kinds = await discovery.resources(self._client, stale)
@@ -152,7 +155,7 @@ class NamespaceController(ImperativeController):
     async def _delete(self, key: str, resource: Resource, items: list[Meta]) -> None:
         options = {"apiVersion": "v1", "kind": "DeleteOptions", "propagationPolicy": "Background"}
         if "deletecollection" in resource.verbs:
-            # The answer has all deleted objects. To decode thousands would hold up the other controllers for seconds.
+            # The response lists all deleted objects. Decoding thousands would block the other controllers for seconds.
             body, headers = msgspec.json.encode(options), {"Content-Type": "application/json"}
             await self._client.request("DELETE", resource.path(key), content=body, headers=headers)
             return
@@ -161,7 +164,7 @@ class NamespaceController(ImperativeController):
                 await self._client.delete(resource.path(key, item.name), options)
 
     async def _report(self, namespace: Namespace, remains: RemainingContent, now: float) -> Obj | None:
-        """Returns the namespace if it was written."""
+        """Patches the namespace's deletion conditions. Returns the updated object, or None if nothing changed."""
         deleted = timestamps.parse_or(namespace.metadata.deletionTimestamp, now)
         wanted = conditions_of(remains, is_late=now >= deleted + remains.longest_grace)
         shown = {c.type: (c.status, c.reason, c.message) for c in namespace.status.conditions}
@@ -172,7 +175,7 @@ class NamespaceController(ImperativeController):
         return await self._client.patch(f"{NAMESPACES}/{namespace.metadata.name}/status", body, MERGE)
 
 
-#: For each condition of a deletion: reason and message if all is well, and those of a problem, which follows then.
+#: Condition type -> (reason, message) on success, and (reason, message prefix) on failure.
 CONDITION_TEXTS = {
     "NamespaceDeletionDiscoveryFailure": (
         ("ResourcesDiscovered", "All resources successfully discovered"),

@@ -27,12 +27,12 @@ class EvictionRates:
 
 @dataclass(slots=True)
 class _Zone:
-    #: Whether each is ready.
+    #: Node name -> whether it is ready.
     nodes: dict[str, bool] = field(default_factory=dict)
     ready: int = 0
     rate: float = 0.0
     last: float = float("-inf")
-    #: When each waiting node may be emptied.
+    #: When eviction may start on each queued node.
     turns: dict[str, float] = field(default_factory=dict)
 
 
@@ -85,6 +85,7 @@ class ZoneEvictionLimiter:
         return max(0.0, turn - now)
 
     def _judge(self, zone: _Zone, now: float) -> Iterable[str]:
+        """Recomputes the zone's eviction rate and the cluster-wide suspension. Returns the nodes to requeue."""
         known = [each for each in self._zones.values() if each.nodes]
         suspended = bool(known) and not any(each.ready for each in known)
         silent, rate = len(zone.nodes) - zone.ready, self._rates.normal

@@ -21,18 +21,21 @@ class NodeIpamController(Controller):
     def __init__(
         self, informers: InformerFactory, cluster_cidr: str, masks: Mapping[int, int], services: str = ""
     ) -> None:
-        """`cluster_cidr`, `services`: one range, or one of each IP family. `masks`: by version. Raises ValueError."""
+        """`cluster_cidr` and `service_cidr` hold one CIDR, or one per IP family.
+
+        `mask_sizes` is keyed by IP version. Raises ValueError if they are invalid.
+        """
         self._networks = [ipaddress.ip_network(cidr.strip()) for cidr in cluster_cidr.split(",")]
         if len({network.version for network in self._networks}) != len(self._networks):
-            raise ValueError(f"{cluster_cidr} has more than one range of an IP family")
+            raise ValueError(f"{cluster_cidr} has more than one CIDR per IP family")
         for network in self._networks:
             if not network.prefixlen <= masks[network.version] <= network.max_prefixlen:
-                raise ValueError(f"{network} cannot be cut into parts of /{masks[network.version]}")
+                raise ValueError(f"{network} cannot be split into subnets of /{masks[network.version]}")
         self._masks = masks
         self._of_services = [_ends(cidr) for cidr in services.replace(",", " ").split()]
         self.followed = self._nodes = informers.of("/api/v1/nodes", Node)
-        self._promised: dict[str, list[str]] = {}  # ranges by node, until the watch shows them
-        #: The ranges for the next nodes. None after any have become free, or were given by somebody else.
+        self._promised: dict[str, list[str]] = {}  # allocated CIDRs by node, until the watch shows them
+        #: Yields the CIDRs for the next nodes. Reset to None when a CIDR is released or assigned externally.
         self._next: Iterator[tuple[str, ...]] | None = None
         self._nodes.add_handler(self._on_node)
 
@@ -59,7 +62,7 @@ class NodeIpamController(Controller):
         return Plan([[Patch(f"/api/v1/nodes/{key}", body, STRATEGIC)]])
 
     def _free(self, network: Network, taken: Sequence[tuple[int, int, int]]) -> Iterator[str]:
-        """The free parts, the lowest first. Those of older nodes may be larger or smaller."""
+        """Yields the free subnets, lowest first. Existing nodes may have CIDRs of other sizes."""
         mask = self._masks[network.version]
         size, first, beyond = 1 << (network.max_prefixlen - mask), int(network[0]), int(network[-1]) + 1
         for version, begin, end in (*taken, (network.version, beyond, beyond)):
@@ -73,7 +76,7 @@ def _ranges(node: Node | None) -> list[str]:
     return (node.spec.podCIDRs or [node.spec.podCIDR]) if node is not None and node.spec.podCIDR else []
 
 
-@lru_cache(maxsize=16384)  # after a node has gone, the next looks at those of all others
+@lru_cache(maxsize=16384)  # each node deletion causes a rescan of all CIDRs
 def _ends(cidr: str) -> tuple[int, int, int]:
     """IP version, first and last address."""
     found = ipaddress.ip_network(cidr, strict=False)

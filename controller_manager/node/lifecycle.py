@@ -38,9 +38,9 @@ class NodeLifecycleController(Controller):
         rates: EvictionRates | None = None,
         client: RestClient | None = None,
     ) -> None:
-        """After `grace` seconds without a sign of life a node counts as unreachable; a new one gets `startup_grace`.
+        """A node is unreachable after `grace` seconds without a heartbeat, a new node after `startup_grace`.
 
-        With a `client`, its Lease is read before: the watch may be late.
+        With a `client`, the live Lease is read first, since the watch may lag.
         """
         self._client = client
         self._evictions = ZoneEvictionLimiter(rates or EvictionRates())
@@ -67,7 +67,7 @@ class NodeLifecycleController(Controller):
                 is_ready = is_true(new.status.conditions, "Ready")
                 others = self._evictions.observe(name, new.metadata.labels, is_ready, now)
             if suspended and not self._evictions.suspended:
-                # The other nodes may have seemed silent only because no report could reach the apiserver.
+                # The other nodes may have missed heartbeats only because the apiserver was unreachable.
                 for heard in self._heard.values():
                     heard.at = now
             for other in (name, *others):
@@ -89,7 +89,7 @@ class NodeLifecycleController(Controller):
         self._leases.add_handler(on_lease)
 
     def _is_renewed(self, name: str, at: str | None) -> bool:
-        """Notes a sign of life."""
+        """Records a Lease's renewTime as a heartbeat. Returns whether it changed."""
         heard = self._heard.get(name)
         if heard is not None and heard.renewed == at:
             return False
@@ -106,11 +106,11 @@ class NodeLifecycleController(Controller):
         self._worked_at = now
         if self._client is None or node is None or node.is_silent or (left := self._time_left(node)) > 0:
             return
-        # Unless it waited behind others, it is noticed so late if this process was paused. Nodes may have been, too.
+        # A timeout noticed this late, without a queue backlog, means this process was paused. Nodes may have been, too.
         if now + left < self._busy_since - self._grace / 2:
             self._heard[key].at = now
             return
-        with SuppressFailures():  # without an answer, what is known counts
+        with SuppressFailures():  # on failure, fall back to the cache
             lease = await self._client.get(f"/apis/coordination.k8s.io/v1/namespaces/{LEASES}/leases/{key}")
             self._is_renewed(key, lease["spec"].get("renewTime"))
 
@@ -136,8 +136,8 @@ class NodeLifecycleController(Controller):
             if self._heard[key].was_ready:
                 text = f"Node {key} status is now: NodeNotReady"
                 batch.append(Event(reference, "Normal", "NodeNotReady", text))
-        # Taints wait until the watch shows new conditions. Then the node's version is known, and so is the zone's
-        # state, with all nodes that fell silent together with this one.
+        # Taints wait until the watch shows the new conditions. Then the node's resourceVersion is known, and the zone's
+        # state includes all nodes that became unreachable at the same time.
         taints = desired_taints(node, now)
         wait = None if changed else self._may_evict(node, taints)
         if wait != 0:
@@ -150,10 +150,10 @@ class NodeLifecycleController(Controller):
         older = {f"beta.{name}": labels[name] for name in ("kubernetes.io/os", "kubernetes.io/arch") if name in labels}
         if not older.items() <= labels.items():
             batch.append(Patch(path, {"metadata": {"labels": older}}, MERGE))
-        # A node that itself says that it is not ready also tells how its pods are.
+        # A node that reports NotReady itself also reports the status of its pods.
         is_lost = self._heard[key].was_ready and (changed or node.is_silent)
         pods = self._unready_pods(key, now) if is_lost else []
-        # A silent node needs no timer: a sign of life enqueues it again.
+        # An unreachable node needs no timer: its next heartbeat enqueues it.
         again = left + 0.1 if left > 0 else None
         return Plan([[action] for action in batch], soonest(wait or None, again), apart=pods)
 
@@ -170,7 +170,7 @@ class NodeLifecycleController(Controller):
     def _time_left(self, node: Node) -> float:
         """Seconds until the node counts as unreachable; zero or negative if it does."""
         name, now = node.metadata.name, self._clock.monotonic()
-        ready = condition(node.status.conditions, "Ready")  # problem detectors write others, also beside a dead kubelet
+        ready = condition(node.status.conditions, "Ready")  # problem detectors update others even without a kubelet
         shown = () if ready is None else (ready.lastHeartbeatTime,)
         heard = self._heard.setdefault(name, NodeHeartbeat(None, shown, now))
         if heard.status != shown:
@@ -180,7 +180,7 @@ class NodeLifecycleController(Controller):
         return heard.at + (self._startup_grace if ready is None else self._grace) - now
 
     def _unready_pods(self, node: str, now: float) -> list[Batches]:
-        """Marks the pods of a silent node as not ready, so that endpoints no longer include them."""
+        """Marks the pods of an unreachable node as not ready, so that endpoints no longer include them."""
         marks: list[Batches] = []
         for pod in self._pods.indexed("node", node):
             if pod.is_terminal or not pod.is_ready:
@@ -217,7 +217,7 @@ class NodeHeartbeat:
     renewed: str | None
     status: tuple[str | None, ...]  # the heartbeat of Ready; empty without that condition
     at: float
-    #: Before it fell silent.
+    #: Whether the node was Ready before it became unreachable.
     was_ready: bool = True
 
 
@@ -241,7 +241,7 @@ def desired_taints(node: Node, now: float) -> list[Taint]:
     known = {c.type: c.status for c in node.status.conditions}
     taint_key = {"False": NOT_READY, "Unknown": UNREACHABLE}.get(known.get("Ready", ""))
     effects = [(taint_key, "NoSchedule"), (taint_key, "NoExecute")] if taint_key else []
-    if "Ready" not in known:  # nothing says that evictions should begin, or end
+    if "Ready" not in known:  # without a Ready condition, keep the eviction taints as they are
         effects += [(t.key, t.effect) for t in node.spec.taints if is_eviction_taint(t)]
     effects += [(key, "NoSchedule") for kind, key in CONDITION_TAINTS.items() if known.get(kind) == "True"]
     if node.spec.unschedulable:

@@ -74,7 +74,7 @@ class PodGcController(Controller):
                     key=lambda p: (p.status.reason != "Evicted", p.metadata.creationTimestamp or "", p.metadata.name)
                 )
                 gone += ended[: len(ended) - self._threshold]
-            # Who deletes a pod marks it and removes it right after. Only if the second step fails is it ours.
+            # Deletion marks an unscheduled pod and removes it right after. Pod GC only steps in if the removal fails.
             waits = [timestamps.parse(pod.metadata.deletionTimestamp or "") + LOST_SECONDS - now for pod in lost]
             gone += [pod for pod, left in zip(lost, waits, strict=True) if left <= 0]
             requeue = min((left for left in waits if left > 0), default=None)

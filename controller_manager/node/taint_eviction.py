@@ -41,13 +41,13 @@ def toleration_seconds(pod: Pod, taints: Sequence[Taint]) -> float | None:
 class Evictor(Controller):
     """The base of the taint eviction controllers: deletes a pod at the deadline that a subclass computes."""
 
-    #: The reason of its events, and what the condition of pods that go says.
+    #: The event reason, and the reason and message prefix of the DisruptionTarget condition.
     event = "TaintManagerEviction"
     reason, manager = "DeletionByTaintManager", "Taint manager"
 
     def __init__(self, informers: InformerFactory) -> None:
         self._pods = informers.of("/api/v1/pods", Pod)
-        #: When a pod has to go, and its reference.
+        #: Pod key -> (eviction deadline, the pod's object reference).
         self._due: dict[str, tuple[float, Obj]] = {}
 
     def _appointed(self, key: str, pod: Pod | None) -> float | None:
@@ -55,7 +55,7 @@ class Evictor(Controller):
         return due if pod is None or pod.metadata.uid == reference.get("uid") else None
 
     def _evict(self, key: str, pod: Pod | None, due: float | None, now: float) -> Plan:
-        """`due` is None if the pod may stay."""
+        """Evicts the pod at `deadline`, or cancels a scheduled eviction if that is None."""
         before = self._appointed(key, pod)
         if pod is None or due is None:
             _, reference = self._due.pop(key, (None, {}))
@@ -110,7 +110,7 @@ class TaintEvictionController(Evictor):
 
 _RULE = "rule:"
 IN_PROGRESS = "EvictionInProgress"
-#: A rule's status is not written more often.
+#: The minimum interval between status updates of a rule.
 STATUS_INTERVAL_SECONDS = 10.0
 
 
@@ -126,7 +126,7 @@ class DeviceTaintEvictionController(Evictor):
         self._rules = informers.of(devices.TAINT_RULES, devices.DeviceTaintRule)
         #: The taints of the published devices; None if they have changed.
         self._published: dict[devices.DeviceId, list[devices.DeviceTaint]] | None = None
-        #: The rules for which a pod was told to go, by its uid; and how many have gone for a rule.
+        #: Pod UID -> the rules that caused its eviction; and the number of evicted pods per rule.
         self._leaving: dict[str, set[str]] = {}
         self._gone: Counter[str] = Counter()
         self._enqueue: Callable[[str], None] = lambda key: None
@@ -183,7 +183,9 @@ class DeviceTaintEvictionController(Evictor):
         return self._evict(key, pod, due if due < inf else None, now)
 
     def _judge(self, pod: Pod, rules: Iterable[devices.DeviceTaintRule]) -> tuple[float, set[str]]:
-        """When the pod has to go if the rules' taints have the effect NoExecute, and the rules that say so."""
+        """Returns the pod's eviction time, treating the rules' taints as NoExecute, and the names of the causing
+        rules.
+        """
         due, why = inf, set[str]()
         for claim in map(self._claims.get, claim_keys(pod) if pod.spec.nodeName else ()):
             if claim is None or claim.status.allocation is None or not claim.is_reserved_for(pod.metadata.uid):
@@ -244,7 +246,7 @@ class DeviceTaintEvictionController(Evictor):
 
 
 def _end(taint: devices.DeviceTaint, tolerations: Iterable[Toleration]) -> float:
-    """Until when the taint is tolerated; infinite for ever."""
+    """Returns the time until which the taint is tolerated; infinity if forever."""
     fitting = [one for one in tolerations if taint.is_tolerated(one)]
     if any(one.tolerationSeconds is None or one.effect != "NoExecute" for one in fitting):
         return inf

@@ -2,7 +2,7 @@
 pkg/controller/replicaset).
 
 - Pods that match and have no controller are adopted, others released. Nothing else happens until the watch shows that.
-- Pods that are missing are created, surplus ones deleted: first those that would be missed least (`pods_to_delete`).
+- Pods that are missing are created, surplus ones deleted: the least valuable first (`pods_to_delete`).
 - Rejected writes appear in the condition ReplicaFailure, with the message of the first error: later ones name other
   pods. The status is written only if it has changed. It waits for the next pod to be ready for minReadySeconds.
 - A set that is being deleted only keeps its status.

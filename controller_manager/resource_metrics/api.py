@@ -30,9 +30,10 @@ class _Pod(msgspec.Struct, frozen=True):
 
 
 T = TypeVar("T")
-#: Up to so many are read one by one. Each autoscaler asks every 15 s, and all Nodes of a large cluster have 40 MB.
+#: Up to this many Nodes are fetched individually. Each HPA queries every 15 s, and a large cluster's Node list is 40
+#: MB.
 FEW_NODES = 50
-#: Gets kubelets' URLs by node name, and tells what these nodes and their pods use, as `Kubelets.uses` does.
+#: Takes kubelet URLs by node name, and returns the usage of these nodes and their pods (`KubeletScraper.get_usage`).
 Uses = Callable[[Mapping[str, str]], Awaitable[dict[str, NodeUsage]]]
 
 
@@ -43,7 +44,7 @@ class ResourceMetricsApi:
     prefixes: tuple[str, ...] = ("/apis", "/openapi/")
 
     def __init__(self, client: RestClient, uses: Uses) -> None:
-        """`client` may list nodes and pods."""
+        """`client` needs permission to list nodes and pods."""
         self._client = client
         self._uses = uses
 
@@ -75,7 +76,7 @@ class ResourceMetricsApi:
             items = await (self._pods(namespace, selection) if plural == "pods" else self._nodes(selection))
         except (httpx.HTTPError, OSError) as error:
             raise errors.internal(
-                f"cannot ask the apiserver for {plural}: {str(error) or type(error).__name__}"
+                f"failed to list {plural}: {str(error) or type(error).__name__}"
             ) from error
         if name and not items:
             raise errors.not_found(KINDS[plural].lower(), GROUP, f"{namespace}/{name}" if namespace else name)
@@ -96,7 +97,7 @@ class ResourceMetricsApi:
         return found
 
     async def _pods(self, namespace: str, selection: Mapping[str, str]) -> list[Obj]:
-        """Asks only the kubelets of these pods."""
+        """Returns the PodMetrics of the selected pods, scraping only their kubelets."""
         path = f"/api/v1/namespaces/{namespace}/pods" if namespace else "/api/v1/pods"
         pods = await self._list(path, selection, ObjectList[_Pod])
         wanted, nodes = {pod.spec.nodeName for pod in pods}, list[NodeWithKubelet]()

@@ -1,4 +1,6 @@
-"""The objects of `metrics.k8s.io`, the same in both versions, and what discovery and OpenAPI say of them. Pure."""
+"""Builds the `metrics.k8s.io` objects, which are the same in both versions, and their discovery and OpenAPI
+documents.
+"""
 
 import hashlib
 from collections.abc import Mapping, Sequence

@@ -25,7 +25,7 @@ _MEMORY = ("node_memory_working_set_bytes", "container_memory_working_set_bytes"
 
 @dataclass(slots=True)
 class MetricsPoint:
-    """A CPU and memory sample. `at` and `started` are seconds by the node's clock; `cpu` is cumulative core-seconds."""
+    """A CPU and memory sample. Times are in seconds by the node's clock; `cpu` is cumulative core-seconds."""
 
     at: float = 0.0
     cpu: float | None = None
@@ -42,9 +42,7 @@ class ScrapeResult:
 
 @dataclass(frozen=True, slots=True)
 class ResourceUsage:
-    """Resource usage: `cpu` in cores, averaged over the `window` seconds that end `at`; `memory` in bytes
-    at that time.
-    """
+    """Resource usage: `cpu` in cores, averaged over the `window` seconds before `timestamp`; `memory` in bytes."""
 
     at: float
     window: float
@@ -90,7 +88,7 @@ def used(before: MetricsPoint | None, now: MetricsPoint) -> ResourceUsage | None
         before = MetricsPoint(now.started, 0.0)
     assert before.cpu is not None
     window = now.at - before.at
-    if not 0 < window <= 2 * LONGEST_WINDOW or now.cpu < before.cpu:  # it is long if the node has slept
+    if not 0 < window <= 2 * LONGEST_WINDOW or now.cpu < before.cpu:  # too long after a node suspend
         return None
     return ResourceUsage(now.at, window, (now.cpu - before.cpu) / window, now.memory)
 
@@ -109,7 +107,7 @@ def used_by_pods(before: ScrapeResult, now: ScrapeResult) -> dict[tuple[str, str
 
 log = logging.getLogger(__name__)
 
-#: Seconds between the two readings for the first request after a pause; kubelets repeat their answer within a second.
+#: Seconds between the two scrapes for the first request after a pause; kubelets cache their response for a second.
 FIRST_GAP = 1.2
 #: A rate is reused for as long as it was measured, but at most for this time.
 FRESH_SECONDS = 10.0
@@ -152,11 +150,11 @@ class KubeletConnections:
                 finally:
                     await reply.close()
         except TimeoutError:
-            raise ScrapeError(f"{server} does not answer within {TIMEOUT_SECONDS:g} s") from None
+            raise ScrapeError(f"{server} timed out after {TIMEOUT_SECONDS:g} s") from None
         except (httpx.TransportError, TooLarge) as error:
             raise ScrapeError(f"{server}: {str(error) or type(error).__name__}") from error
         if reply.status != 200:
-            raise ScrapeError(f"{server}{path} answers with {reply.status}: {body[:200]}")
+            raise ScrapeError(f"{server}{path} returned HTTP {reply.status}: {body[:200]}")
         return body
 
     async def forget(self, server: str) -> None:
@@ -173,7 +171,7 @@ class _Kubelet:
     server: str
     before: ScrapeResult = field(default_factory=ScrapeResult)
     last: ScrapeResult | None = None
-    #: When `last` was, on the monotonic clock.
+    #: When `last` was scraped, on the monotonic clock.
     read: float = 0.0
     good_until: float = float("-inf")
     turn: asyncio.Lock = field(default_factory=asyncio.Lock)
@@ -227,7 +225,7 @@ class KubeletScraper:
                     one.before, one.last = one.last, result
                 one.good_until = one.read + min(FRESH_SECONDS, max(window, FIRST_GAP))
             except (ScrapeError, ValueError) as error:
-                log.info("no metrics of node %s: %s", name, error)
+                log.info("failed to scrape node %s: %s", name, error)
                 one.last = None
                 one.good_until = self._clock.monotonic() + FRESH_SECONDS
 

@@ -1,1 +1,1 @@
-"""ResourceClaims of pods (dynamic resource allocation, KEP-4381): made from templates, and given back after use."""
+"""Pods' ResourceClaims (dynamic resource allocation, KEP-4381): created from templates and released after use."""

@@ -20,8 +20,8 @@ from kubeclient.runner import Controller
 from kubeclient.views import Meta
 
 _POD = "pod:"
-#: A user that the watch of pods does not show may still appear. It keeps its devices for so long at least, and until
-#: that watch has come as far as the claim's last change.
+#: A consumer that is missing from the pod cache may still appear. It keeps its devices at least this long, and until
+#: the pod watch has caught up with the claim's last change.
 MISSING_POD_GRACE_SECONDS = 5.0
 #: The status of a claim without devices, as a patch.
 FREE: dict[str, Any] = {"reservedFor": None, "allocation": None, "devices": None}
@@ -38,16 +38,16 @@ class ResourceClaimController(Controller):
         self._templates = informers.of(devices.TEMPLATES, devices.ClaimTemplate)
         self._pods.add_index("resource claim", claim_keys)
         self._claims.add_index("owner", _owners)
-        #: Since when users of claims are missing, by uid.
+        #: When each consumer was first found missing, by UID.
         self._missing: dict[str, float] = {}
-        #: The uids of users whose deletion was seen last.
+        #: The UIDs of recently deleted consumers.
         self._deleted: deque[str] = deque(maxlen=1000)
-        #: By key: whether the last round took the claim's devices.
+        #: Claim key -> whether the last sync deallocated it.
         self._freed: dict[str, bool] = {}
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
         def on_pod(old: Pod | None, new: Pod | None) -> None:
-            # After a broken watch, a later pod of the same name may be all that tells of a deletion.
+            # After a relist, a new pod of the same name may be the only sign of a deletion.
             if old is not None and _has_claims(old) and (new is None or new.metadata.uid != old.metadata.uid):
                 self._deleted.append(old.metadata.uid)
                 for key in claim_keys(old):
@@ -129,7 +129,7 @@ class ResourceClaimController(Controller):
         return Create(path, body, announce=OutcomeEvents(owner.event_reference(), failed=failure))
 
     def _reservations(self, pod: Pod) -> list[Action]:
-        """For pods that came to their node without the scheduler."""
+        """Reserves allocated claims for a pod that was bound without the scheduler."""
         status = {"reservedFor": [to_builtins(devices.Consumer("pods", pod.metadata.name, pod.metadata.uid))]}
         return [
             Patch(f"{claim.path}/status", {"metadata": {"uid": claim.metadata.uid}, "status": status})
@@ -143,7 +143,7 @@ class ResourceClaimController(Controller):
     def _tidy(self, claim: devices.ResourceClaim, was_freed: bool, now: float) -> Plan:
         meta, status = claim.metadata, claim.status
         users = [consumer for consumer in status.reservedFor if self._uses(consumer, meta, now)]
-        is_ours = devices.FINALIZER in meta.finalizers  # otherwise somebody else has given the devices
+        is_ours = devices.FINALIZER in meta.finalizers  # otherwise another controller allocated it
         is_ending = is_ours and not users and meta.deletionTimestamp is not None
         if len(users) < len(status.reservedFor) or (is_ending and status.allocation is not None):
             self._freed[meta.key] = is_ours and not users
@@ -164,7 +164,7 @@ class ResourceClaimController(Controller):
 
     def _uses(self, consumer: devices.Consumer, claim: Meta, now: float) -> bool:
         if (consumer.apiGroup, consumer.resource) != ("", "pods"):
-            return True  # of a kind that others look after
+            return True  # other controllers manage other consumer kinds
         pod = self._pods.get(f"{claim.namespace}/{consumer.name}")
         if pod is not None and pod.metadata.uid == consumer.uid:
             self._missing.pop(consumer.uid, None)

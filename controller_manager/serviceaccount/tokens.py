@@ -63,7 +63,7 @@ class TokensController(Controller):
         rng: Rng,
         with_token: str,
     ) -> None:
-        """`with_token`: the ServiceAccount (NAMESPACE/NAME) that gets a Secret automatically; "" for none."""
+        """`auto_token_account` is the ServiceAccount (NAMESPACE/NAME) that gets a Secret automatically, or ""."""
         self._client, self._key = client, key
         self._root_ca = base64.b64encode(root_ca).decode()
         self._rng = rng
@@ -92,7 +92,7 @@ class TokensController(Controller):
         account = self._accounts.get(key)
         if not all(_belongs(secret, account) for secret in self._secrets.indexed("account", key)):
             namespace, _, name = key.partition("/")
-            # A list, since a Secret may name what no path can have.
+            # A list instead of a get, since the annotation may hold a name that is invalid in a URL path.
             listed = (await self._client.get(f"/api/v1/namespaces/{namespace}/serviceaccounts"))["items"]
             shown = account.metadata.uid if account is not None else None
             if any(one["metadata"]["name"] == name and one["metadata"]["uid"] != shown for one in listed):

@@ -1,10 +1,11 @@
 """The StatefulSet controller (upstream's pkg/controller/statefulset).
 
-- Pods are made in ascending order, updated and removed in descending order. With OrderedReady, whatever comes later
-  waits until all pods before it are available; that includes the owners of claims.
-- `persistentVolumeClaimRetentionPolicy`: the claims of a pod outside of the range get the pod as their owner before it
-  is deleted, all others the set or none. A pod that comes back waits until claims that go with an earlier one are gone.
-- Finished pods are deleted and made again. Nothing is done for a set that is being deleted, apart from its status.
+- Pods are created in ascending order, and updated and deleted in descending order. With OrderedReady, each step waits
+  until all earlier pods are available; that includes updating the owners of PVCs.
+- `persistentVolumeClaimRetentionPolicy`: the PVCs of a scaled-down pod become owned by that pod before it is deleted;
+  other PVCs are owned by the StatefulSet or by nothing. A recreated pod waits until its predecessor's stale PVCs are
+  gone.
+- Terminal pods are deleted and recreated. A StatefulSet that is being deleted only gets status updates.
 """
 
 from collections.abc import Callable, Sequence
@@ -43,8 +44,8 @@ class StatefulSetController(Controller):
             enqueue_owners(owned, self._sets, "StatefulSet", enqueue)
 
         def on_claim(old: PersistentVolumeClaim | None, new: PersistentVolumeClaim | None) -> None:
-            # A pod may have waited until the claim of an earlier one is gone, or has lost its owner.
-            # If the pod is there, a user took the owner away to save the data: to put it back at once would lose them.
+            # A pod may be waiting for its predecessor's PVC to be deleted or to lose its owner. If the pod exists, a
+            # user removed the owner to keep the data, and restoring it at once would lose that data.
             if old is not None and (new is None or _ownership(old) != _ownership(new)):
                 stem, _, number = old.metadata.key.rpartition("-")
                 for found in self._sets.indexed("first claim", f"{stem}-0"):
@@ -72,7 +73,7 @@ class StatefulSetController(Controller):
         revisions, claims = claim(
             owner, selector, owned_and_orphans(self._revisions, statefulset.metadata), history.COLLECTION
         )
-        if claims:  # one of them may be the present revision
+        if claims:  # an adopted revision may be the current one
             return Plan([[*pod_claims, *claims]])
         collisions = statefulset.status.collisionCount
         past = history.record(owner, statefulset.spec.template, revisions, self._revisions, collisions, HASH_LABEL)
@@ -101,9 +102,9 @@ class StatefulSetController(Controller):
         current: ControllerRevision | None,
         old_pods: int,
     ) -> list[Batches]:
-        """For each pod from the first one on its missing claims, then the pod.
+        """Returns, for each ordinal, the creation of its missing PVCs and then of its pod.
 
-        There is nothing to do for some, but each counts for `Plan.stops`: so a quota is asked as often as by upstream.
+        Ordinals with nothing to do still count for `Plan.stops`, so that a quota is hit as often as in upstream.
         """
         found = view.found
         path = f"/api/v1/namespaces/{found.metadata.namespace}/pods"
@@ -170,7 +171,7 @@ class StatefulSetController(Controller):
     def _retained(
         self, found: StatefulSet, owner: ControllerOwner, ready: Sequence[Pod]
     ) -> tuple[list[Action], list[str]]:
-        """Changes of claims for the pods in `ready`, and the names of running pods that stay, but whose claims do."""
+        """Returns the PVC owner updates for `pods`, and the names of the running, retained pods whose PVCs change."""
         actions: list[Action] = []
         updated: list[str] = []
         if found.spec.persistentVolumeClaimRetentionPolicy is None or not found.spec.volumeClaimTemplates:
@@ -199,7 +200,11 @@ def _ownership(claim: PersistentVolumeClaim) -> tuple[object, ...]:
 
 
 def _announce(owner: ControllerOwner, verb: str, pod: str) -> OutcomeEvents:
-    reason = verb.capitalize()
-    where = f"{reason} Pod {pod} in StatefulSet {owner.meta.name}"
-    done = f"Successful{reason}", f"{where} successful"
-    return OutcomeEvents(owner.event_reference(), done, (f"Failed{reason}", f"{where} failed error: {{error}}"))
+    success_reason, failure_reason = {
+        "create": ("SuccessfulCreate", "FailedCreate"),
+        "delete": ("SuccessfulDelete", "FailedDelete"),
+    }[verb]
+    subject = f"{verb.capitalize()} Pod {pod} in StatefulSet {owner.meta.name}"
+    on_success = success_reason, f"{subject} successful"
+    on_failure = failure_reason, f"{subject} failed error: {{error}}"
+    return OutcomeEvents(owner.event_reference(), on_success, on_failure)

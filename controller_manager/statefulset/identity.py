@@ -148,7 +148,7 @@ def retain(
     references = claim.metadata.ownerReferences
     ours = [reference for reference in references if _is_ours(reference, owner, pod)]
     if any(reference.uid not in (owner.meta.uid, pod.metadata.uid) for reference in ours):
-        return None  # it goes with an earlier set or pod
+        return None  # owned by an earlier StatefulSet or pod of the same name
     wanted: list[ControllerOwner] = []
     if has_other_controller(statefulset, owner, pod, claim):
         pass
@@ -165,7 +165,7 @@ def retain(
 
 
 def _is_ours(reference: OwnerReference, owner: ControllerOwner, pod: Pod) -> bool:
-    """Also if an earlier set or pod of the same name is meant."""
+    """Returns whether a reference names the StatefulSet or the pod, regardless of its UID."""
     return _is_of_set(reference, owner) or (reference.kind, reference.name) == ("Pod", pod.metadata.name)
 
 

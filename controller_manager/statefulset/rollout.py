@@ -6,20 +6,20 @@ from dataclasses import dataclass, field
 from controller_manager.statefulset.identity import NAME_LABEL, StatefulSet, StatefulSetStatus, ordinal, revision_of
 from controller_manager.views import Pod, is_available, scaled
 
-#: The most pods that a round creates: a quota that refuses all gets few requests. New pods lead to another round.
+#: The most pods that one sync creates, which limits requests against an exhausted quota. New pods trigger another sync.
 MAX_NEW = 32
 
 
 @dataclass(slots=True)
 class PodChanges:
-    #: Pod numbers.
+    #: The ordinals of the pods to create.
     create: list[int] = field(default_factory=list)
-    #: Numbers of pods that may be waiting for their claims.
+    #: The ordinals of Pending pods, whose PVCs may be missing.
     claim: list[int] = field(default_factory=list)
     delete: list[Pod] = field(default_factory=list)
     #: Pods whose identifying labels were removed.
     identify: list[Pod] = field(default_factory=list)
-    #: Pods whose claims get the owner that the retention policy wants. Claims of others wait, as the pods do.
+    #: Pods whose PVCs get the owner that the retention policy requires. The PVCs of other pods wait, like those pods.
     retain: list[Pod] = field(default_factory=list)
 
 
@@ -27,7 +27,7 @@ class PodChanges:
 class StatefulRollout:
     found: StatefulSet
     current: str
-    #: The names of the revisions.
+    #: Like `current_revision`, the name of a ControllerRevision.
     update: str
     now: float
 
@@ -83,7 +83,7 @@ def split_by_ordinal(found: StatefulSet, pods: Sequence[Pod]) -> tuple[list[Pod 
 
 
 def _replicas(view: StatefulRollout, replicas: Sequence[Pod | None], result: PodChanges) -> bool:
-    """Returns False if further steps must wait."""
+    """Adds the changes for the desired ordinals. Returns False if later steps must wait."""
     for index, pod in enumerate(replicas):
         number = view.found.start + index
         if pod is None or pod.is_terminal:
@@ -111,7 +111,7 @@ def _condemned(
 ) -> bool:
     result.retain += condemned
     if not view.in_order:
-        if not result.create:  # first the new ones: if they are refused, the others stay
+        if not result.create:  # create first: if that is rejected, the condemned pods stay
             result.delete += [pod for pod in condemned if pod.metadata.deletionTimestamp is None]
         return True
     unavailable = [pod for pod in [*replicas, *reversed(condemned)] if not view.available(pod)]
@@ -129,7 +129,7 @@ def _update(view: StatefulRollout, replicas: Sequence[Pod | None], result: PodCh
     room = max(limit - sum(not view.available(pod) for pod in replicas), 0)
     staying = [pod for pod in reversed(replicas[found.partition :]) if pod and pod.metadata.deletionTimestamp is None]
     outdated = [pod for pod in staying if revision_of(pod) != view.update]
-    if not view.in_order:  # those that are down anyway cost nothing (upstream's pull request 137666, after 1.36)
+    if not view.in_order:  # unavailable pods use no budget (upstream PR 137666, after 1.36)
         result.delete += [pod for pod in outdated if not view.available(pod)]
         outdated = [pod for pod in outdated if view.available(pod)]
     result.delete += outdated[:room]
@@ -141,7 +141,7 @@ def status(view: StatefulRollout, pods: Sequence[Pod], collisions: int) -> State
     ready = [pod for pod in pods if pod.status.phase == "Running" and pod.is_ready]
     current, updated = (sum(revision_of(pod) == revision for pod in alive) for revision in (view.current, view.update))
     name = view.current
-    rolls = found.spec.updateStrategy.type == "RollingUpdate"  # otherwise nobody says that a roll-out is complete
+    rolls = found.spec.updateStrategy.type == "RollingUpdate"  # OnDelete never completes a rollout
     if rolls and updated == len(ready) == len(pods) == found.spec.replicas:
         name, current = view.update, updated
     return StatefulSetStatus(

@@ -42,7 +42,7 @@ class AttachDetachController(Controller):
         self._drivers = informers.of(volumes.CSI_DRIVERS, volumes.CsiDriver)
         self._attachments = informers.of(volumes.ATTACHMENTS, volumes.VolumeAttachment)
         self._nodes = informers.of(NODES, Node)
-        self._unwanted: dict[str, dict[str, float]] = {}  # by node: since when no pod has needed an attachment
+        self._unwanted: dict[str, dict[str, float]] = {}  # node -> attachment -> since when no pod needs it
         #: By node: the volumes for which it got an attachment that the cache may not show yet.
         self._asked: dict[str, set[str]] = {}
         #: By node with attachments: the volumes that it last had in use. Its machine may outlive the Node.
@@ -59,14 +59,14 @@ class AttachDetachController(Controller):
         def users(name: str) -> list[str]:
             return [pod.spec.nodeName for one in self._twins(self._volumes.get(name)) for pod in self._users(one)]
 
-        def of_attachment(one: volumes.VolumeAttachment) -> list[str]:  # pods of other nodes may wait for its end
+        def of_attachment(one: volumes.VolumeAttachment) -> list[str]:  # other nodes may await the detach
             return [one.spec.nodeName, *users(one.spec.source.persistentVolumeName)]
 
         def of_driver(driver: volumes.CsiDriver) -> list[str]:  # all nodes, since drivers seldom change
             return [node for pod in self._pods.values() for node in _node_with_claims(pod)]
 
-        # A pod that names its node itself may be there before its claim is bound.
-        self._volumes.add_key_handler(enqueue, lambda one: users(one.metadata.name), lambda one: one.spec.claimRef)
+        # A pod created with spec.nodeName may exist before its PVC is bound.
+        self._volumes.add_key_handler(enqueue, lambda pv: users(pv.metadata.name), lambda pv: pv.spec.claimRef)
         self._claims.add_key_handler(enqueue, lambda one: users(one.spec.volumeName))
         self._attachments.add_key_handler(enqueue, of_attachment)
         self._drivers.add_key_handler(enqueue, of_driver, lambda driver: driver.spec.attachRequired)
@@ -112,7 +112,7 @@ class AttachDetachController(Controller):
         return found
 
     def _volumes_of(self, pod: Pod) -> list[volumes.PersistentVolume]:
-        """Everybody may write the name of a volume into a claim, but the volume says whose it is."""
+        """Returns the pod's bound PVs. Checks claimRef, since anybody can put a PV's name into a PVC."""
         claims = [claim for key in claims_of(pod) if (claim := self._claims.get(key)) and _may_use(pod, claim)]
         found = [(claim.metadata.uid, self._volumes.get(claim.spec.volumeName)) for claim in claims]
         return [one for uid, one in found if one is not None and one.spec.claimRef and one.spec.claimRef.uid == uid]
@@ -121,11 +121,11 @@ class AttachDetachController(Controller):
         return self._pods.indexed("attachable", volume.spec.claimRef.key) if volume.spec.claimRef is not None else []
 
     def _twins(self, volume: volumes.PersistentVolume | None) -> list[volumes.PersistentVolume]:
-        """All volumes that name its disk, itself among them."""
+        """Returns all PVs with the same CSI driver and volume handle, including this one."""
         return self._volumes.indexed("disk", volume.spec.csi.unique_name) if volume and volume.spec.csi else []
 
     def _attach(self, volume: volumes.PersistentVolume, node: str) -> list[Action]:
-        """Does nothing if another node has a volume that only one may have."""
+        """Creates a VolumeAttachment, or returns Multi-Attach warnings if another node has an exclusive volume."""
         assert volume.spec.csi is not None
         name, twins = volume.metadata.name, {one.metadata.name for one in self._twins(volume)}
         is_taken = any(self._attachments.indexed("volume", one) for one in twins)
@@ -143,7 +143,7 @@ class AttachDetachController(Controller):
         return [Create(volumes.ATTACHMENTS, body, exists_is_fine=True)]
 
     def _may_detach(self, attachment: volumes.VolumeAttachment, node: Node | None, now: float) -> bool:
-        # Whoever deletes a PersistentVolume by hand may do so while it is mounted.
+        # A PV may be deleted manually while it is still mounted.
         name, key = attachment.metadata.name, attachment.spec.nodeName
         is_used = name in [volumes.CsiVolume.named(one).attachment(key) for one in self._in_use[key]]
         if not is_used or (node is not None and any(taint.key == OUT_OF_SERVICE for taint in node.spec.taints)):
@@ -190,14 +190,17 @@ class AttachDetachController(Controller):
     def _events(
         self, node: str, volume: volumes.PersistentVolume, kind: str, reason: str, what: str, more: str
     ) -> list[Action]:
-        """For each pod there that uses the volume."""
+        """Returns an event for each pod on the node that uses the volume."""
         text = f'{what} for volume "{volume.metadata.name}" {more}'
         users = [pod for pod in self._users(volume) if pod.spec.nodeName == node]
         return [Event(reference_to("v1", "Pod", pod.metadata), kind, reason, text) for pod in users]
 
 
 def _node_with_claims(pod: Pod) -> list[str]:
-    """A deleted pod starts no container any more. If none runs, it needs no volume, though a lost node may keep it."""
+    """Indexes pods that need their PVCs by node.
+
+    A terminating pod without running containers needs no volume, even if it is stuck on an unreachable node.
+    """
     states = (one.state for one in (*pod.status.initContainerStatuses, *pod.status.containerStatuses))
     is_idle = pod.metadata.deletionTimestamp and all(one.terminated or one.waiting is not None for one in states)
     return [pod.spec.nodeName] if pod.spec.nodeName and not (pod.is_terminal or is_idle) and claims_of(pod) else []

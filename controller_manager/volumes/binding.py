@@ -7,7 +7,7 @@ from kubeclient.informer import Informer
 from kubeclient.plan import NOTHING, Action, Event, Patch, Plan, merge_status
 from kubeclient.rest import MERGE
 
-#: On a volume that was enlarged, with a file system that was not yet: its size. The next pod's kubelet does the rest.
+#: Annotation on an expanded PV whose file system is not resized yet: its old size. The next pod's kubelet resizes it.
 SIZE_BEFORE_RESIZE = "volume.alpha.kubernetes.io/pre-resize-capacity"
 
 
@@ -80,7 +80,7 @@ def _claim_status(volume: volumes.PersistentVolume, claim: volumes.PersistentVol
 
 #: The phases of volumes whose claims are gone.
 ENDED = ("Released", "Failed")
-#: Upstream removes folders below /tmp, on the host of its controllers. Nobody should rely on that.
+#: Upstream deletes hostPath directories below /tmp, on the controller manager's host. skiff does not.
 _HOST_PATH = "host_path deleter only supports /tmp/.+ but received provided {}"
 
 
@@ -95,7 +95,7 @@ def sync_volume(volume: volumes.PersistentVolume, claims: Informer[volumes.Persi
         return Plan([set_phase(volume, "Available")])
     claim = claims.get(reference.key)
     if claim is None or claim.metadata.uid != reference.uid:
-        # The scheduler may have reserved it for a claim that is still on its way. Released data may be deleted.
+        # The scheduler may have reserved it for a PVC that is not in the cache yet. Releasing it could delete its data.
         if volume.status.phase not in ENDED and claims.is_behind(volume.metadata.resourceVersion):
             return Plan(requeue_after=1.0)
         return _release(volume)
@@ -108,11 +108,11 @@ def sync_volume(volume: volumes.PersistentVolume, claims: Informer[volumes.Persi
             to_claim = f'{start} "{volume.metadata.name}" to requested PersistentVolumeClaim {end}'
             events = (volume_reference(volume), to_volume), (claim_reference(claim), to_claim)
             return Plan([[Event(about, "Warning", "VolumeMismatch", text) for about, text in events]])
-        return NOTHING  # the claim's round completes the binding, or gives the claim another volume
+        return NOTHING  # the PVC's sync completes the binding, or picks another PV
     notes = volume.metadata.annotations
     if volumes.PROVISIONED_BY in notes and volume.spec.persistentVolumeReclaimPolicy == "Delete":
-        return _release(volume)  # it was made for this claim, which was faster elsewhere
-    # Removes the reservation for a claim that has another volume now. A person's reservation keeps its name.
+        return _release(volume)  # provisioned for this PVC, which was bound to another PV first
+    # Unbind from a PVC that has another PV now. A claimRef set by a user keeps its name.
     left = None if volumes.BOUND_BY_CONTROLLER in notes else {"uid": None, "resourceVersion": None}
     meta = {"resourceVersion": volume.metadata.resourceVersion, "annotations": {volumes.BOUND_BY_CONTROLLER: None}}
     return Plan([[Patch(volume.path, {"metadata": meta, "spec": {"claimRef": left}}, MERGE)]])

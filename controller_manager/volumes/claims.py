@@ -21,7 +21,7 @@ from kubeclient.runner import Controller
 
 RESYNC = 15.0
 BUILT_IN = "kubernetes.io/"
-#: What the status of a claim says only of its volume.
+#: Clears the status fields of a PVC that describe its volume.
 NO_VOLUME: Obj = {"accessModes": None, "capacity": None, "currentVolumeAttributesClassName": None}
 
 
@@ -45,11 +45,12 @@ class PersistentVolumeBinder(Controller):
         self._claims.add_index("volume", lambda c: [c.spec.volumeName])
         self._volumes.add_index("reserved for", lambda v: [r.key] if (r := v.spec.claimRef) else [])
         self._pods.add_index("waiting with claim", lambda p: [] if p.spec.nodeName or p.is_terminal else claims_of(p))
-        #: By claim, until its next round: the volume that it takes. Otherwise all workers would try for the same one.
+        #: PVC key -> the PV chosen for it, until its next sync. Otherwise all workers would compete for the same PV.
         self._chosen: dict[str, str] = {}
-        #: By class, the `preference` of each free volume, in order.
+        #: StorageClass -> the sorted preference keys of its available PVs.
         self._free: dict[str, list[tuple[int, int, str]]] = {}
-        #: Where each of them is. After an error, the old state that a handler gets may never have been entered.
+        #: PV name -> its entry in `_available`. After an error, the old object passed to a handler may never have been
+        #: indexed.
         self._entered: dict[str, tuple[str, tuple[int, int, str]]] = {}
         self._volumes.add_key_handler(self._on_volume)
 
@@ -65,7 +66,7 @@ class PersistentVolumeBinder(Controller):
             insort(self._free.setdefault(class_name, []), place)
 
     def _fitting(self, claim: volumes.PersistentVolumeClaim) -> Iterator[volumes.PersistentVolume]:
-        """The free volumes that can serve it, the best first. Those that are too small are not looked at."""
+        """Yields the available PVs that match a PVC, best first. Skips PVs that are too small by bisection."""
         free, end = self._free.get(claim.class_name, []), 0
         while end < len(free):
             modes = free[end][0]
@@ -83,12 +84,12 @@ class PersistentVolumeBinder(Controller):
             naming = [one.metadata.key for one in self._claims.indexed("volume", volume.metadata.name)]
             if ref is not None:
                 return [*naming, ref.key]
-            # Waiting claims gain nothing from one that was free before this change.
+            # Only the new state of a PV can help waiting PVCs.
             return naming + (unbound(volume.class_name) if self._volumes.get(volume.metadata.name) is volume else [])
 
         def of_claim(
             claim: volumes.PersistentVolumeClaim,
-        ) -> list[str]:  # it does not name all that are reserved for it
+        ) -> list[str]:  # several PVs may be reserved for it
             return [one.metadata.name for one in self._volumes.indexed("reserved for", claim.metadata.key)]
 
         self._claims.add_key_handler(enqueue)
@@ -127,7 +128,7 @@ class PersistentVolumeBinder(Controller):
         return bind(volume, claim)
 
     def _take_named(self, claim: volumes.PersistentVolumeClaim) -> Plan:
-        """Binds a claim in which a user has written a volume's name."""
+        """Binds a PVC whose spec.volumeName was set by a user."""
         volume = self._volumes.get(claim.spec.volumeName)
         if volume is None:
             return _wait(claim)

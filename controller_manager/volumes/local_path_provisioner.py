@@ -50,7 +50,7 @@ class LocalPathProvisioner(Controller):
             for name in before.keys() | after.keys():
                 if before.get(name) != after.get(name) or (old and new and old.is_silent != new.is_silent):
                     enqueue(name)
-            if old is None and new is not None:  # a returned node may have answers for waiting volumes
+            if old is None and new is not None:  # a node that rejoins may have pending volume operations
                 for volume in self._volumes.indexed("node with folder", new.metadata.name):
                     enqueue(volume.metadata.name)
 
@@ -71,7 +71,7 @@ class LocalPathProvisioner(Controller):
         return Plan([_tidy(key, notes, home), *self._make(claim, home, notes.get(home, ""))])
 
     def _make(self, claim: volumes.PersistentVolumeClaim, home: str, note: str) -> list[list[Action]]:
-        """The steps for a claim; `home` is its node, "" if that is not known yet."""
+        """Returns the next provisioning step for a PVC. `node_name` is "" until the scheduler has selected a node."""
         storage_class = self._classes.get(claim.class_name)
         if storage_class is None or storage_class.provisioner != PROVISIONER:
             return []
@@ -85,8 +85,8 @@ class LocalPathProvisioner(Controller):
         if node.metadata.labels.get(HOSTNAME) != home:
             # A node sets this label itself. If it were trusted, a node could make another one give access to its files.
             return _choose_again(claim, f'node "{home}" does not have its name in the label {HOSTNAME}')
-        if node.is_silent:  # one that only reports problems still makes folders
-            return _choose_again(claim, f'node "{home}" does not answer')
+        if node.is_silent:  # a node that is only NotReady still creates directories
+            return _choose_again(claim, f'node "{home}" is unreachable')
         if reason := local_path_volumes.failure(note):
             return _choose_again(claim, f'node "{home}": {reason}')
         if path := local_path_volumes.place(note):
@@ -97,7 +97,10 @@ class LocalPathProvisioner(Controller):
         return [[Event(claim_reference(claim), "Normal", "Provisioning", text), order(home, volume_name(claim), MAKE)]]
 
     def _keep(self, volume: volumes.PersistentVolume, home: str, note: str) -> list[list[Action]]:
-        """The steps for an existing volume: none until its data must be deleted. Its policy may change at any time."""
+        """Returns the next step for an existing PV: expansion, or deletion of its data.
+
+        The reclaim policy may change.
+        """
         name, protects = volume.metadata.name, volume.spec.persistentVolumeReclaimPolicy == "Delete"
         ended = volume.status.phase in ENDED
         deleted = volume.metadata.deletionTimestamp is not None and volume.status.phase != "Bound"
@@ -109,7 +112,7 @@ class LocalPathProvisioner(Controller):
         if self._nodes.get(home) is None:
             if deleted:  # deleted by somebody who knows that the node is gone
                 return [protect(volume.metadata, volume.path, FINALIZER, False)]
-            text = f'node "{home}" not found; its folder is removed when it returns, or delete the volume yourself'
+            text = f'node "{home}" not found; the directory is removed when it returns, or delete the PV manually'
             return [[Event(volume_reference(volume), "Warning", "VolumeFailedDelete", text)]]
         return [] if note == REMOVE else [[order(home, name, REMOVE)]]
 
@@ -148,7 +151,7 @@ def node_of_volume(volume: volumes.PersistentVolume) -> str:
 
 
 def order(node: str, volume: str, what: str | None) -> Patch:
-    """Returns a patch of the Node annotation that requests a volume operation; None as `what` clears it.
+    """Returns a patch of the Node annotation that requests a volume operation; None clears it.
 
     It uses the status subresource, through which the node's spec cannot be changed.
     """
@@ -165,7 +168,7 @@ def _to_be_made(*claims: volumes.PersistentVolumeClaim) -> list[str]:
 
 
 def _tidy(volume: str, notes: Mapping[str, str], home: str) -> list[Action]:
-    """Removes requests from nodes that are no longer chosen, and answers that nobody needs."""
+    """Cancels the requests on nodes that are no longer selected, and removes their obsolete responses."""
     stale = {node: note for node, note in notes.items() if node != home and note not in (REMOVE, DISCARD)}
     return [order(node, volume, None if note == GONE else DISCARD) for node, note in stale.items()]
 
@@ -174,19 +177,19 @@ def _rejection_reason(claim: volumes.PersistentVolumeClaim, storage_class: volum
     """Why such a volume is impossible on every node; "" if it is possible."""
     spec = claim.spec
     if not storage_class.waits_for_consumer:
-        return "the class needs volumeBindingMode: WaitForFirstConsumer, as the node has to be known"
+        return "the StorageClass needs volumeBindingMode: WaitForFirstConsumer, as the node has to be known"
     if storage_class.parameters:
-        return f"the class has parameters ({', '.join(sorted(storage_class.parameters))}), and there are none"
+        return f"StorageClass parameters are not supported: {', '.join(sorted(storage_class.parameters))}"
     if storage_class.mountOptions:
-        return "the class has mountOptions, which a folder cannot have"
+        return "StorageClass mountOptions are not supported: the volume is a directory"
     if spec.volumeMode != "Filesystem":
-        return f"volumeMode {spec.volumeMode} is not possible: the volume is a folder"
+        return f"volumeMode {spec.volumeMode} is not supported: the volume is a directory"
     if other := sorted(set(spec.accessModes) - MODES):
-        return f"access mode {other[0]} is not possible: the volume is on one node; its pods may share it ReadWriteOnce"
+        return f"access mode {other[0]} is not supported: the volume is on one node; use ReadWriteOnce"
     if spec.selector is not None:
         return "claim Selector is not supported"
     if spec.dataSource is not None or spec.dataSourceRef is not None:
-        return "a volume cannot be filled from a dataSource"
+        return "dataSource is not supported"
     return ""
 
 

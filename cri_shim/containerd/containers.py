@@ -30,7 +30,7 @@ class ContainerdContainers:
         self, core: ShimContext, containerd: Containerd, records: ContainerdRecords, catalog: ImageCatalog
     ) -> None:
         self._core, self._containerd, self._records, self._catalog = core, containerd, records, catalog
-        #: The mounts of containers that were not started yet, which containerd need not be asked for again.
+        #: Snapshot mounts of containers not yet started, cached to save a containerd call.
         self._layers: dict[str, Sequence[pb.Mount]] = {}
 
     async def create(self, record: ContainerRecord, wanted: ContainerCreateRequest) -> None:
@@ -57,7 +57,7 @@ class ContainerdContainers:
             )
             await self._records.save(record)
             self._layers[record.id] = layers
-        except BaseException:  # whatever it is, nothing may be left
+        except BaseException:  # clean up after any error, including cancellation
             await asyncio.shield(self.delete(record))
             raise
 
@@ -114,16 +114,16 @@ class ContainerdContainers:
         """Completes a start during which containerd went down."""
         task = await self._containerd.task(record.id)
         try:
-            if task is None and not record.pid:  # with a pid it has ended, and containerd since 1.7 has forgotten it
+            if task is None and not record.pid:  # with a PID, it has exited and containerd >= 1.7 dropped it
                 await self._run(record, io)
             elif task is not None and task.status == pb.UNKNOWN:
-                raise RpcError(Code.DEADLINE_EXCEEDED, f"the containerd-shim of {record.id} does not answer")
+                raise RpcError(Code.DEADLINE_EXCEEDED, f"the containerd-shim of {record.id} is not responding")
             elif task is not None and task.status == pb.CREATED:
                 record.pid = task.pid
                 await self._containerd.start(record.id)
         except RpcError as error:
-            if error.code == Code.ALREADY_EXISTS:  # a half-made task, whose clean-up would kill a new one of its name
-                raise RpcError(Code.UNKNOWN, "containerd ended while it made the process, which has not run") from None
+            if error.code == Code.ALREADY_EXISTS:  # a partial task, whose cleanup would kill a new one
+                raise RpcError(Code.UNKNOWN, "containerd exited while creating the task, which has not run") from None
             if "already running" not in error.message:  # runc has started it, and containerd never learns that
                 raise
 
@@ -131,7 +131,7 @@ class ContainerdContainers:
         try:
             await self._containerd.kill(container_id, number)
         except RpcError as error:
-            # It has just ended, and its exit event will arrive soon.
+            # It has just exited, and its exit event will arrive soon.
             if "process already finished" not in error.message:
                 raise
 

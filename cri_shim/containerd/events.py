@@ -48,12 +48,12 @@ class ContainerdEvents:
                     else:
                         self._dispatch(envelope)
             except RpcError as error:
-                logger.warning("containerd's events broke off (%s); trying again in %.1f s", error.message, delay)
+                logger.warning("containerd event stream failed (%s); retrying in %.1f s", error.message, delay)
             await self._core.clock.sleep(delay)
             delay = min(delay * 2, MAX_RETRY_SECONDS)
 
     async def _subscription(self) -> AsyncIterator[pb.Envelope]:
-        """Yields events once our own mark has arrived: from then on none can be missed."""
+        """Yields containerd's events, including our own marker event once. After the marker, none can be missed."""
         marker = f"{self._core.rng.getrandbits(64):016x}"
         marked = False
         marking = background.spawn(self._mark(marker), "mark the event stream")
@@ -69,12 +69,12 @@ class ContainerdEvents:
             marking.cancel()
 
     async def _mark(self, marker: str) -> None:
-        """Publishes the mark until it arrives, since nothing else tells when the subscription is active."""
+        """Publishes the marker event until cancelled; its arrival is the only sign that the subscription is active."""
         while True:
             try:
                 await self._containerd.mark(marker)
             except RpcError as error:
-                logger.debug("containerd does not take events yet: %s", error.message)
+                logger.debug("containerd does not accept events yet: %s", error.message)
             await self._core.clock.sleep(0.05)
 
     def _dispatch(self, envelope: pb.Envelope) -> None:
@@ -125,7 +125,7 @@ class ContainerdEvents:
                 await self._containerd.delete_task(identity)
                 return
             except RpcError as error:
-                logger.warning("the ended task %s cannot be deleted yet: %s", identity, error.message)
+                logger.warning("cannot delete exited task %s, retrying: %s", identity, error.message)
             await self._core.clock.sleep(delay)
             delay *= 2
 
@@ -135,7 +135,7 @@ class ContainerdEvents:
         live = set(self._core.store.live_sandboxes)
         core, tasks = self._core, await self._containerd.tasks()
         for sandbox in list(core.store.sandboxes.values()):
-            if sandbox.id in core.store.live_sandboxes and sandbox.id not in live:  # the list is older than its start
+            if sandbox.id in core.store.live_sandboxes and sandbox.id not in live:  # started after listing
                 continue
             task = tasks.get(sandbox.id)
             running = task is not None and sandbox.pid and task.status not in (pb.CREATED, pb.STOPPED)
@@ -170,7 +170,7 @@ class ContainerdEvents:
         elif task.status == pb.CREATED and not record.started_at:
             await self._abandon(record)
         else:
-            if not record.started_at:  # the earlier process died between starting the task and recording that
+            if not record.started_at:  # the previous shim died between starting the task and recording it
                 record.started_at, record.pid = self._core.now_ns(), task.pid
             if running.io is None:
                 await self._follow_output(record, running)
@@ -190,15 +190,15 @@ class ContainerdEvents:
             if record.id in self._core.store.containers:
                 await self._reconcile_container(record, task)
         except RpcError as error:
-            logger.info("containerd is away again (%s), and then all are looked at", error.message)
+            logger.info("containerd is unavailable (%s); will reconcile after reconnecting", error.message)
 
     async def _follow_output(self, record: ContainerRecord, running: TransientState) -> None:
-        """One container's files must not keep the others from being followed, so errors are only logged."""
+        """Reattaches to a container's output. Errors are only logged, so that other containers are unaffected."""
         io = self._containers.output(record)
         try:
             await asyncio.to_thread(io.prepare)
         except OSError as error:
-            # Its output is read all the same: with full pipes the container would stand still.
+            # Read its output anyway: the container would block on full pipes.
             logger.warning("the output of container %s is lost until its log can be opened: %s", record.id, error)
         try:
             io.resume()
@@ -207,9 +207,12 @@ class ContainerdEvents:
             logger.warning("the output of container %s cannot be read: %s", record.id, error)
             return
         running.io = io
-        logger.info("the output of container %s is followed again", record.id)
+        logger.info("resumed logging for container %s", record.id)
 
     async def _wait_for_exit(self, record: ContainerRecord) -> None:
-        """Since version 1.7, containerd forgets tasks that ended while it was down, and reports their exits later."""
+        """Waits for a late exit event, then marks the container as lost.
+
+        Since 1.7, containerd drops tasks that exited while it was down, and reports their exits later.
+        """
         await self._core.clock.sleep(LATE_EVENT_SECONDS)
         await self._core.container_lost(record)

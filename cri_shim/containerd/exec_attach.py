@@ -82,7 +82,7 @@ class ContainerdCommands:
         await asyncio.to_thread(streams.remove)
 
     async def _process(self, container_id: str, command: Sequence[str], tty: bool) -> dict[str, Any]:
-        """The container's own process settings (user, limits, capabilities, environment) with another command."""
+        """Returns the container's OCI process spec (user, limits, capabilities, environment) with another command."""
         running = self._core.store.running(container_id)
         if running not in self._processes:
             self._processes[running] = (await self._containerd.spec(container_id))["process"]
@@ -97,7 +97,7 @@ class ContainerdCommands:
         if not isinstance(io, ContainerIO):
             raise RuntimeError(f"container {record.id} is not running")
         config = record.container_config()
-        # Before any wait: once the container has ended, its log is closed and has no early output to give.
+        # Subscribe before any await: once the container exits, its log is closed and cannot be replayed.
         subscriber = io.subscribe(heard)
         try:
             async with side_tasks() as start:
@@ -117,7 +117,7 @@ class ContainerdCommands:
     ) -> None:
         if channels.stdin is None or not config.stdin:
             return
-        # The container may end before its input. After an error, kubectl would print the log, and so all twice.
+        # The container may exit before stdin closes. On an error, kubectl would print the log, duplicating the output.
         with contextlib.suppress(OSError, RpcError):
             try:
                 while data := await channels.stdin():
@@ -144,7 +144,7 @@ async def _reap_exec(containerd: Containerd, clock: Clock, streams: ExecStreams)
         for reader in readers:
             start(_pump(reader, discard))
         while True:
-            with contextlib.suppress(RpcError):  # containerd refuses to delete a process that runs
+            with contextlib.suppress(RpcError):  # containerd cannot delete a running process
                 await containerd.delete_process(streams.container_id, streams.exec_id)
                 break
             with contextlib.suppress(RpcError):

@@ -33,7 +33,7 @@ class ContainerdImages(ImageCatalog):
 
     async def disk_usage(self) -> tuple[int, int]:
         size = inodes = 0
-        for key in await self._containerd.snapshot_keys("kind==committed"):  # not what containers write
+        for key in await self._containerd.snapshot_keys("kind==committed"):  # excludes writable layers
             usage = await self._containerd.snapshot_usage(key)
             if usage is not None:
                 size, inodes = size + usage.size, inodes + usage.inodes

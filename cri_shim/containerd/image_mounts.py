@@ -18,7 +18,7 @@ from cri_shim.oci.oci_resources import HostTraits
 from skiff_pb.containerd import containerd_pb2 as pb
 from skiff_pb.cri import runtime_pb2 as cri
 
-#: With it, the shim finds and removes the views of a container that it had not finished when it was killed.
+#: Lets the shim find and remove the snapshot views of a container whose creation a crash interrupted.
 LABELS = {records.KIND_LABEL: "image-volume"}
 
 
@@ -43,7 +43,7 @@ async def mount_images(
             continue
         image = await catalog.find(mount.image.image)
         if image is None:
-            raise ValueError(f"the image {mount.image.image} of the volume at {mount.container_path} is not here")
+            raise ValueError(f"the image {mount.image.image} of the volume at {mount.container_path} is not found")
         layers = await containerd.view_snapshot(view_key(container_id, index), image.chain, LABELS)
         target = os.path.join(_mount_directory(core, container_id), str(index))
         await asyncio.to_thread(_mount, layers, target)
@@ -105,8 +105,8 @@ def volatile_mounts(mounts: Sequence[pb.Mount], traits: HostTraits) -> Sequence[
     for mount in mounts:
         options = dict(option.partition("=")[::2] for option in mount.options)
         if mount.type == "overlay" and "upperdir" in options:
-            # The kernel refuses to mount a layer again, since a crash may have left it incomplete. Here the shim was
-            # killed before the container's process began, so that nothing has written to it.
+            # The kernel rejects remounting a volatile layer, since a crash may have left it incomplete. Here the shim
+            # was killed before the container started, so nothing has written to it.
             work = options["workdir"]
             shutil.rmtree(os.path.join(work, "work", "incompat"), ignore_errors=True)
             mount = pb.Mount(
@@ -122,7 +122,7 @@ def idmapped_layers(
 ) -> Iterator[Sequence[pb.Mount]]:
     """Yields the rootfs mounts with layers idmapped for a user namespace; unchanged if the pod uses host users.
 
-    `namespace` is the user namespace's path. The idmapped layers stay in `folder` until the context exits.
+    `namespace` is the user namespace's path. The idmapped layers stay in `directory` until the context exits.
     """
     if not users.uids:
         yield mounts

@@ -27,9 +27,18 @@ from skiff_pb.cri import runtime_pb2 as cri
 
 KILL_WAIT = 30.0
 
-#: Settings of the kernel that each IPC namespace has for itself, besides fs.mqueue.*.
+#: The sysctls that belong to the IPC namespace, besides fs.mqueue.*.
 _IPC_SETTINGS = frozenset(
-    f"kernel.{name}" for name in ("msgmax", "msgmnb", "msgmni", "sem", "shmall", "shmmax", "shmmni", "shm_rmid_forced")
+    {
+        "kernel.msgmax",
+        "kernel.msgmnb",
+        "kernel.msgmni",
+        "kernel.sem",
+        "kernel.shmall",
+        "kernel.shmmax",
+        "kernel.shmmni",
+        "kernel.shm_rmid_forced",
+    }
 )
 
 
@@ -87,7 +96,7 @@ class ContainerdSandboxes:
             record.netns = core.settings.netns(record.id)
         kinds = namespaces_to_pin(config)
         options = config.linux.security_context.namespace_options
-        user_namespace_mappings(options, core.traits)  # before anything is made
+        user_namespace_mappings(options, core.traits)  # validate before creating anything
         users = "".join(f"{one.container_id} {one.host_id} {one.length}\n" for one in options.userns_options.uids)
         if not kinds:
             image = await self._pause_image()
@@ -146,7 +155,7 @@ class ContainerdSandboxes:
             async with asyncio.timeout(KILL_WAIT):
                 await ignore_missing(containerd.wait(sandbox_id))  # also works without events
         except TimeoutError:
-            raise RpcError(Code.DEADLINE_EXCEEDED, f"sandbox {sandbox_id} does not end after SIGKILL") from None
+            raise RpcError(Code.DEADLINE_EXCEEDED, f"sandbox {sandbox_id} did not exit after SIGKILL") from None
         await containerd.delete_task(sandbox_id)
 
     async def delete(self, sandbox_id: str) -> None:

@@ -105,16 +105,16 @@ class Containers:
                 raise RpcError(Code.UNKNOWN, f"failed to start container: {error}") from error
 
     async def stop(self, container_id: str, timeout: float) -> None:
-        """Sends the stop signal, waits `timeout` seconds, then sends SIGKILL. Returns when the container has ended."""
+        """Sends the stop signal, waits `timeout` seconds, then sends SIGKILL. Returns when the container has exited."""
         record = self._core.store.container(container_id)
         if timeout > 0 and await self._signal_and_wait(record, signal_number(record.stop_signal or "SIGTERM"), timeout):
             return
         if not await self._signal_and_wait(record, SIGKILL, KILL_WAIT):
-            raise RpcError(Code.DEADLINE_EXCEEDED, f"container {record.id} does not end after SIGKILL")
+            raise RpcError(Code.DEADLINE_EXCEEDED, f"container {record.id} did not exit after SIGKILL")
 
     async def _signal_and_wait(self, record: ContainerRecord, number: int, seconds: float) -> bool:
         running = self._core.store.running(record.id)
-        # It may still be starting, or its task is just being deleted: containerd fails a signal that meets this.
+        # Take the lock: containerd fails a signal while the task is being started or deleted.
         async with running.lock:
             if record.state != cri.CONTAINER_RUNNING:
                 return True
@@ -125,7 +125,7 @@ class Containers:
             async with asyncio.timeout(seconds):
                 await running.exited.wait()
         except TimeoutError:
-            logger.info("container %s did not end within %g s of signal %d", record.id, seconds, number)
+            logger.info("container %s did not exit within %g s of signal %d", record.id, seconds, number)
         return running.exited.is_set()
 
     async def remove(self, container_id: str) -> ContainerRecord:

@@ -1,6 +1,6 @@
-"""Describes the host's device files for a container's spec, and devices of drivers (CDI 1.0).
+"""Resolves host devices and CDI devices (Container Device Interface 1.0) for a container's OCI spec.
 
-Drivers describe theirs in files, where `vendor/class=device` stands for edits of a spec.
+Drivers write CDI spec files, which map `vendor/class=device` names to edits of the OCI spec.
 """
 
 import json
@@ -50,11 +50,11 @@ def all_host_devices(root: str = "/dev") -> list[HostDevice]:
 
 
 def requested(devices: list[cri.Device]) -> list[tuple[HostDevice, str, str]]:
-    """Each device with its path in the container and its permissions; a directory means all devices in it."""
+    """Returns (device, container path, permissions) for each CRI device. A directory expands to all devices in it."""
     chosen: list[tuple[HostDevice, str, str]] = []
     for wanted in devices:
         if set(wanted.permissions) - set("rwm"):
-            raise ValueError(f"device {wanted.host_path}: permissions {wanted.permissions!r} are not of r, w and m")
+            raise ValueError(f"device {wanted.host_path}: permissions {wanted.permissions!r} may only have r, w, m")
         try:
             path = os.path.realpath(wanted.host_path, strict=True)
             if os.path.isdir(path):
@@ -102,7 +102,7 @@ def cdi_edits(names: Sequence[str], directories: Iterable[Path] = CDI_SPEC_DIRS)
 
 
 def _described(path: Path) -> list[tuple[str, Edits, Edits]]:
-    """The devices of a file: name, edits for all of them, edits for this one. A file with errors has none."""
+    """Returns (name, file-wide edits, device edits) for each device in a CDI spec file; empty if it is invalid."""
     try:
         text = path.read_text()
         if path.suffix == ".json":
@@ -119,12 +119,12 @@ def _described(path: Path) -> list[tuple[str, Edits, Edits]]:
                     if missing := [key for key in keys if key not in one]:
                         raise ValueError(f"{part} without {', '.join(missing)}")
         return found
-    except Exception:  # noqa: BLE001 - one driver's file, whatever its parser raises, must not hide those of others
+    except Exception:  # noqa: BLE001 - one driver's invalid file must not hide the devices of others
         return []
 
 
 def _node(given: dict[str, Any]) -> dict[str, Any]:
-    """With its numbers, which the files may leave to the runtime."""
+    """Fills in a CDI device node's type and major and minor numbers, which spec files may omit."""
     path = given.get("hostPath") or given["path"]
     if "major" in given and given.get("type"):
         return given

@@ -73,7 +73,7 @@ class Processes:
         try:
             record = self._core.store.container(ticket.target)
             is_welcome = ticket.heard >= 0 or record.state == cri.CONTAINER_RUNNING
-            if record.container_config().stdin_once:  # it gets earlier output at once, also that of this wait
+            if record.container_config().stdin_once:  # earlier output is replayed, including during this wait
                 await channels.settle()
             if record.state == cri.CONTAINER_EXITED and is_welcome:
                 for name, text in await asyncio.to_thread(_output_after, record, max(ticket.heard, 0)):
@@ -85,7 +85,7 @@ class Processes:
         return 0
 
     async def connect(self, sandbox_id: str, port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        """Connects to localhost inside the pod by IPv4, then IPv6: programs may listen only there."""
+        """Connects to localhost in the pod's network namespace, trying IPv4 and then IPv6. Raises OSError."""
         record = self._core.store.sandboxes.get(sandbox_id)
         if record is None or record.id not in self._core.store.live_sandboxes:
             raise OSError(f"sandbox {sandbox_id} is not running")

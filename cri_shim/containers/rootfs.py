@@ -103,7 +103,7 @@ def _copy_metadata(source: str, copy: str) -> None:
 
 
 def _locate(layers: Sequence[str], path: str) -> str | None:
-    """The topmost layer that contains the path; a whiteout or an opaque parent hides the layers below."""
+    """Returns the host path in the topmost layer that has `path`. A whiteout or opaque parent hides lower layers."""
     for layer in layers:
         candidate = layer + path
         # Checks the parents first: a link among them would lead out of the layer, onto the host.

@@ -13,7 +13,7 @@ def id_of(text: str) -> int | None:
 
 
 def _rows(text: str | None) -> list[tuple[str, int, str]]:
-    """Name and number of each account or group, and the next field: the account's gid, or the group's members."""
+    """Parses passwd or group lines into (name, ID, next field): the user's GID, or the group's members."""
     rows = (line.split(":") for line in (text or "").splitlines())
     return [(row[0], int(row[2]), row[3]) for row in rows if len(row) >= 4 and id_of(row[2]) is not None]
 

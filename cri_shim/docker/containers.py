@@ -34,7 +34,7 @@ from skiff_pb.cri import runtime_pb2 as cri
 logger = logging.getLogger(__name__)
 
 MAX_LINKS = 8
-#: Images whose accounts are cached.
+#: The number of images whose passwd and group files are cached.
 MAX_CACHED_IMAGES = 100
 MEMORY = Path("/sys/fs/cgroup/memory")
 
@@ -66,7 +66,7 @@ class DockerSandboxes:
         await self._docker.call("POST", f"/containers/{record.id}/start")
         record.pid = (await self._docker.call("GET", f"/containers/{record.id}/json"))["State"]["Pid"]
         if not record.pid:
-            raise RpcError(Code.UNKNOWN, f"the pause container {record.id} has ended at once")
+            raise RpcError(Code.UNKNOWN, f"the pause container {record.id} exited immediately")
         if record.netns:
             await asyncio.to_thread(linux_syscalls.pin_netns, record.pid, record.netns)
 
@@ -94,7 +94,7 @@ class DockerContainers:
         """`all_capabilities`: see `translation.create_body`."""
         self._core, self._docker, self._records, self._cgroups = core, docker, records, cgroups
         self._all_capabilities = all_capabilities
-        #: /etc/passwd and /etc/group by image, the last used at the end.
+        #: An LRU cache of /etc/passwd and /etc/group by image ID.
         self._accounts: dict[str, tuple[str | None, str | None]] = {}
         self._watches: dict[str, OomWatch] = {}
 
@@ -127,7 +127,10 @@ class DockerContainers:
         await self._records.create_container(record, name, body)
 
     async def _accounts_of(self, image: ImageInfo) -> tuple[str | None, str | None]:
-        """Reads them from a container that never starts, which works with every storage driver of Docker."""
+        """Returns an image's /etc/passwd and /etc/group.
+
+        They are read from a container that never starts, which works with every Docker storage driver.
+        """
         found = self._accounts.pop(image.id, None)
         if found is None:
             labels, host = self._records.owner, {"NetworkMode": "none"}
@@ -189,7 +192,7 @@ class DockerContainers:
         try:
             self._watches[record.id] = await asyncio.to_thread(OomWatch, MEMORY / cgroup.lstrip("/"))
         except OSError as error:
-            logger.warning("whether container %s ends for lack of memory is up to Docker: %s", record.id, error)
+            logger.warning("cannot watch container %s for OOM kills, relying on Docker: %s", record.id, error)
 
     async def was_oom_killed(self, container_id: str, exit_code: int) -> bool:
         """Returns whether an exited container was OOM-killed; False if unknown."""
@@ -205,7 +208,7 @@ class DockerContainers:
         try:
             await ignore_missing(self._docker.call("POST", f"/containers/{container_id}/kill", {"signal": number}))
         except RpcError as error:
-            # It has just ended, and its event will arrive soon.
+            # It has just exited, and its event will arrive soon.
             if error.code != Code.FAILED_PRECONDITION:
                 raise
 

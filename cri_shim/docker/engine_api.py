@@ -44,7 +44,7 @@ class Docker:
             async with asyncio.timeout(TIMEOUT_SECONDS):
                 pieces = [piece async for piece in self.stream(method, path, parameters, content, headers)]
         except TimeoutError:
-            raise RpcError(Code.DEADLINE_EXCEEDED, f"no answer to {method} {path}") from None
+            raise RpcError(Code.DEADLINE_EXCEEDED, f"timed out waiting for {method} {path}") from None
         return b"".join(pieces)
 
     async def stream(
@@ -70,7 +70,7 @@ class Docker:
     async def _request(
         self, method: Method, path: str, parameters: Parameters, content: bytes, headers: Mapping[str, str]
     ) -> Connection:
-        """The connection after the head of a good response."""
+        """Sends a request, and returns the connection positioned after the headers of a successful response."""
         version = "1.1" if "Upgrade" in headers else "1.0"
         lines = [
             f"{method} {path}?{urlencode(parameters or {})} HTTP/{version}",
@@ -96,7 +96,7 @@ class Docker:
 
     def _unreachable(self, error: Exception) -> RpcError:
         reason = (error.strerror if isinstance(error, OSError) else None) or str(error) or type(error).__name__
-        return RpcError(Code.UNAVAILABLE, f"Docker does not answer on {self._socket}: {reason}")
+        return RpcError(Code.UNAVAILABLE, f"Docker is not responding on {self._socket}: {reason}")
 
 
 def response_error(status: int, body: bytes) -> RpcError:

@@ -20,7 +20,7 @@ logger = logging.getLogger(__name__)
 
 RETRY_SECONDS = 0.5
 MAX_RETRY_SECONDS = 10.0
-#: Docker may tell that the kernel has killed a container for its memory only after it has told the container's end.
+#: How long to wait for Docker's OOM event, which may arrive after the container's exit event.
 LATE_SECONDS = 0.3
 
 
@@ -34,7 +34,7 @@ class DockerEvents:
         """Handles Docker's events until cancelled. After a reconnect, reconciles all records with its containers."""
         delay = RETRY_SECONDS
         while True:
-            # Ask for the last second, too, so that no event is missed before Docker begins to send them.
+            # Request the last second, too, so that no event is missed before Docker begins to send them.
             since = int(self._core.clock.now()) - 1
             filters = {"type": ["container"], "event": ["die", "oom"], **self._records.filters}
             left = b""
@@ -50,7 +50,7 @@ class DockerEvents:
                     for line in filter(None, lines):
                         self._dispatch(json.loads(line))
             except RpcError as error:
-                logger.warning("Docker's events broke off (%s); trying again in %.1f s", error.message, delay)
+                logger.warning("Docker event stream failed (%s); retrying in %.1f s", error.message, delay)
             await self._core.clock.sleep(delay)
             delay = min(delay * 2, MAX_RETRY_SECONDS)
 
@@ -76,7 +76,7 @@ class DockerEvents:
             await self._reconcile_container(container)
 
     async def _state(self, identity: str) -> dict[str, Any] | None:
-        """None if somebody has removed the container."""
+        """Returns Docker's `State` of a container; None if it has been removed."""
         found = await ignore_missing(self._docker.call("GET", f"/containers/{identity}/json"))
         return found["State"] if found is not None else None
 
@@ -88,12 +88,12 @@ class DockerEvents:
                 await self._containers.signal(record.id, signal.SIGKILL)
             return
         if running.lock.locked():
-            # A request of this process is starting or stopping it right now; its end may have been missed all the same.
-            tasks.spawn(self._container_ended(record.id), f"look at {record.id[:12]}")
+            # A request is starting or stopping it right now, but its exit event may still have been missed.
+            tasks.spawn(self._container_ended(record.id), f"recheck {record.id[:12]}")
             return
         state = await self._state(record.id)
         if state is not None and nanoseconds(state["StartedAt"]) and not record.started_at:
-            # The earlier process died between starting it and recording that it runs.
+            # The previous shim died between starting it and recording the start.
             record.started_at, record.pid = nanoseconds(state["StartedAt"]), state["Pid"]
         if not record.started_at:
             return
@@ -105,7 +105,7 @@ class DockerEvents:
             await self._container_ended(record.id)
 
     async def _follow_output(self, record: ContainerRecord, running: TransientState) -> None:
-        """One container's log must not keep the others from being followed, so errors are only logged."""
+        """Resumes copying a container's log. Errors are only logged, so that other containers are unaffected."""
         if running.io is not None:
             running.io.close()
             running.io = None

@@ -16,16 +16,16 @@ from cri_shim.records import ContainerRecord
 from cri_shim.streaming.channels import CommandChannels
 
 READ_SIZE = 64 << 10
-#: A process that has started in the background may keep the output open, so reading stops some time after the end.
+#: A background process may keep the output open, so reading stops this long after the exit.
 DRAIN_SECONDS = 10.0
-#: Docker tells nobody that a process has ended, so it is queried again and again, at first after this time.
+#: Docker is polled for the exit of an exec process, starting at this interval.
 FIRST_POLL_SECONDS = 0.01
 MAX_POLL_SECONDS = 1.0
-#: The exit code after SIGKILL, also of processes that the kernel ends together with their container.
+#: The exit code after SIGKILL, also for processes that are killed with their container.
 KILLED = 128 + signal.SIGKILL
-#: Keys for detaching that nobody types. Docker's own begin with ctrl-p, and it would take that out of what people type.
+#: An unlikely detach sequence. Docker's default begins with ctrl-p, which it would swallow from the user's input.
 DETACH_KEYS = "ctrl-^,ctrl-@,ctrl-^,ctrl-@"
-#: What Docker writes to the output in the place of a response if a process cannot start.
+#: If a process cannot start, Docker writes this to the output instead of returning an error.
 NOT_STARTED = b"OCI runtime exec failed"
 
 
@@ -69,7 +69,7 @@ class DockerCommands:
         return code
 
     async def _ended(self, record: ContainerRecord, exec_id: str, copying: asyncio.Task[None]) -> int | None:
-        """Waits for the end of the process. Returns the exit code, None if it never started."""
+        """Waits for an exec process to exit. Returns the exit code, or None if it never started."""
         delay = FIRST_POLL_SECONDS
         while True:
             await asyncio.wait([copying], timeout=DRAIN_SECONDS)
@@ -77,7 +77,7 @@ class DockerCommands:
             if not state["Running"]:
                 return state["ExitCode"]
             if copying.done():
-                # Docker learns of the end a little later, and a process may close its output and go on.
+                # Docker notices the exit a little later, and a process may close its output and keep running.
                 if record.finished_at:
                     return KILLED
                 await self._clock.sleep(delay)
@@ -87,7 +87,7 @@ class DockerCommands:
         await self._docker.call("POST", f"{path}/resize", {"w": width, "h": height})
 
     async def _kill(self, exec_id: str, number: int) -> None:
-        """Sends SIGKILL to the process on the host: Docker tells its id, but has no call to end it."""
+        """Signals an exec process by its host PID, since Docker has no API for that."""
         with contextlib.suppress(RpcError, ProcessLookupError):
             state = await self._docker.call("GET", f"/exec/{exec_id}/json")
             if state["Running"] and state["Pid"]:
@@ -125,9 +125,7 @@ class DockerCommands:
 
 
 class CommandOutput:
-    """Copies Docker's exec or attach output to a client, skipping the `known` bytes of each stream that it
-    already has.
-    """
+    """Copies Docker's exec or attach output to a client, omitting the first `skip_bytes` of each stream."""
 
     def __init__(self, channels: CommandChannels, tty: bool, known: Mapping[str, int] | None = None) -> None:
         self._channels, self._known = channels, dict(known or {})

@@ -18,7 +18,7 @@ from cri_shim.images.registry_types import Credentials, RegistryError
 
 class DockerImages:
     def __init__(self, docker: Docker, pinned: str, root: str = "") -> None:
-        """Kubelets never remove the image `pinned`, nor those that others than the shim with directory `root` use."""
+        """The image `pinned`, and images of containers not owned by the shim at `root`, are exempt from image GC."""
         self._docker, self._pinned, self._root = docker, pinned, root
         #: By image id, which is the digest of its config.
         self._configs: dict[str, Mapping[str, Any]] = {}
@@ -49,7 +49,7 @@ class DockerImages:
         response = await self._docker.raw("POST", "/images/load", {"quiet": 1}, oci_archive(image))
         for line in response.splitlines():
             if failure := json.loads(line).get("error"):
-                raise RpcError(Code.UNKNOWN, f"Docker does not take the image {image.name}: {failure}")
+                raise RpcError(Code.UNKNOWN, f"Docker failed to load image {image.name}: {failure}")
 
     async def pull(self, name: str, credentials: Credentials | None) -> str:
         reference = parse_reference(name)
@@ -68,11 +68,11 @@ class DockerImages:
             raise pull_failure(error.message) from error
         found = await self.find(name)
         if found is None:
-            raise RegistryError(f"{name} is not there after Docker has pulled it")
+            raise RegistryError(f"{name} is missing after Docker has pulled it")
         return found.id
 
     async def remove(self, image: ImageInfo) -> None:
-        # While Docker removes an image, it still lists it, but says to others who want to remove it that there is none.
+        # Serialized: during a removal Docker still lists the image, but a concurrent removal gets "not found".
         async with self._removals.of(image.id):
             for name in image.names or [image.id]:
                 await ignore_missing(self._docker.call("DELETE", f"/images/{name}", {"force": 1}))

@@ -16,9 +16,9 @@ async def check_docker(socket: str) -> None:
     try:
         about = await Docker(socket).call("GET", "/info")
     except RpcError as error:
-        raise RpcError(error.code, f"{error.message}; start Docker, or name its socket in DOCKER_HOST") from error
+        raise RpcError(error.code, f"{error.message}; start Docker, or set its socket in DOCKER_HOST") from error
     if about["CgroupDriver"] != "cgroupfs":
-        wrong = f"Docker makes cgroups by {about['CgroupDriver']}, and our kubelet itself"
+        wrong = f"Docker uses cgroup driver {about['CgroupDriver']}, but the kubelet requires cgroupfs"
         raise RpcError(Code.FAILED_PRECONDITION, f"{wrong}; put {GUIDE} and restart Docker")
 
 
@@ -32,7 +32,7 @@ async def load_into_docker(socket: str, image: BuiltImage) -> bool:
 
 
 async def stop_docker_containers(socket: str, root: str, seconds: float, *, remove: bool) -> None:
-    """Stops all containers of the shim whose root directory is `root`, with a grace period of `seconds`."""
+    """Stops all containers of the shim whose root directory is `root`. `grace_period` is in seconds."""
     records = DockerRecords(docker := Docker(socket), root)
     ours = await records.listed()
     stopping = (docker.call("POST", f"/containers/{each}/stop", {"t": int(seconds)}) for each in ours)

@@ -1,8 +1,8 @@
-"""Whether the kernel has killed a process of a container for its memory.
+"""Detects OOM kills of Docker containers, on cgroup v1 only.
 
-Docker learns it from containerd, which looks into the container's cgroup when the kernel tells it of a kill. The cgroup
-of a container that ends at once may be gone by then, and the kill is never reported. We therefore make the cgroup
-before the container starts, and let the kernel count. Only cgroups of version 1 can do that.
+Docker learns of them from containerd, which reads the container's cgroup when the kernel reports a kill. If the
+container exits immediately, its cgroup may be gone by then, and the kill is never reported. So the cgroup is created
+before the container starts, and an eventfd counts the kills.
 """
 
 import contextlib
@@ -19,7 +19,7 @@ MAX_WAIT_SECONDS = 1.0
 
 class OomWatch:
     def __init__(self, cgroup: Path) -> None:
-        """`cgroup` is in the hierarchy of memory; a missing one is made. Raises OSError."""
+        """`cgroup` is a directory in the memory hierarchy, created if missing. Raises OSError."""
         self._cgroup = cgroup
         cgroup.mkdir(parents=True, exist_ok=True)
         self._kills = _subscribe(cgroup, "memory.oom_control")
@@ -46,7 +46,7 @@ class OomWatch:
 
 
 def _subscribe(cgroup: Path, name: str, *more: int) -> int:
-    """https://docs.kernel.org/admin-guide/cgroup-v1/memory.html#using-eventfd"""
+    """Returns an eventfd for a cgroup file: https://docs.kernel.org/admin-guide/cgroup-v1/memory.html#using-eventfd"""
     notified = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
     try:
         with (cgroup / name).open("rb") as file:

@@ -1,7 +1,7 @@
 """Copies a container's output from Docker's log to the log file that kubelets read.
 
 Docker keeps the output itself (`docker logs` shows it), so none is lost while the shim is down. Both logs have the same
-times, which tell a new process where the earlier one ended.
+timestamps, from which a restarted shim knows where to resume.
 """
 
 import asyncio
@@ -17,19 +17,20 @@ from cri_shim.stdio.log_file import LogFile, log_line, logged_bytes
 
 logger = logging.getLogger(__name__)
 
-#: How long we wait for more after a container's end, until we ask Docker what it has.
+#: After a container exits, how long the log stream may be idle before the rest is fetched separately.
 QUIET_SECONDS = 2.0
 
 HEAD = struct.Struct(">BxxxI")
 STREAMS = {0: "stdout", 1: "stdout", 2: "stderr"}
 STAMP_SIZE = len("2006-01-02T15:04:05.000000000Z ")
-#: Docker cuts longer lines, and each part has its own time.
+#: Docker splits longer lines, and each part has its own timestamp.
 MAX_PART = 16 << 10
 
 
 class StreamDemuxer:
-    """Cuts bytes that arrive in any pieces into (stream, bytes). Output without a terminal has frames of a stream's
-    number, a length, and bytes: https://docs.docker.com/reference/api/engine/version/v1.41/#tag/Container
+    """Splits Docker's multiplexed (non-TTY) output into (stream, bytes) frames.
+
+    See https://docs.docker.com/reference/api/engine/version/v1.41/#tag/Container
     """
 
     def __init__(self) -> None:
@@ -50,7 +51,7 @@ class StreamDemuxer:
 
 
 class TtyLogSplitter:
-    """Cuts the log of a terminal, which has no frames, at its line breaks and where Docker cuts long lines."""
+    """Splits a TTY log, which has no frames, at newlines and where Docker splits long lines."""
 
     def __init__(self) -> None:
         self.held = b""
@@ -128,7 +129,7 @@ class DockerOutput:
                 self._pieces += 1
                 self._append(cutter.feed(data), since)
         except RpcError as error:
-            logger.warning("the output of container %s broke off: %s", self._id, error.message)
+            logger.warning("log stream of container %s failed: %s", self._id, error.message)
         if isinstance(cutter, TtyLogSplitter) and not follow and len(cutter.held) > STAMP_SIZE:
             self._append([("stdout", cutter.held)], since)  # no line break follows the final output
 
@@ -137,14 +138,14 @@ class DockerOutput:
         self._log.append(b"".join(log_line(name, at, text) for name, at, text in entries if at > since))
 
     async def wait_drained(self) -> None:
-        """Returns when all output of the ended container is in the log."""
+        """Returns when all output of the exited container is in the log."""
         copying, seen = self._copying, -1
         while copying is not None and not copying.done() and seen != self._pieces:
             seen = self._pieces
             await asyncio.wait([copying], timeout=QUIET_SECONDS)
         if copying is not None:
-            # Docker may be slow, never end this response, or end it too early. One that does not follow the log has
-            # all.
+            # Docker's follow stream may be slow, never close, or close early. A request without `follow` returns
+            # everything.
             copying.cancel()
             await asyncio.wait([copying])
             await self._copy(self._copied_until(), follow=False)

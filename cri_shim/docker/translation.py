@@ -8,7 +8,7 @@ from cri_shim.oci.oci_spec import HostDevice
 from cri_shim.records import ContainerRecord, SandboxRecord
 from skiff_pb.cri import runtime_pb2 as cri
 
-#: Docker keeps so much of a container's output for `docker logs` and for a shim that was down.
+#: How much output Docker retains, for `docker logs` and for catching up after a shim restart.
 LOG_CONFIG = {"Type": "json-file", "Config": {"max-size": "20m", "max-file": "2"}}
 
 
@@ -20,11 +20,11 @@ def create_body(
     all_capabilities: bool = False,
     group_names: Collection[str] = (),
 ) -> dict[str, Any]:
-    """Returns the body of `POST /containers/create`, without image, labels and namespaces. `group_names` are the
-    image's.
+    """Returns the body of `POST /containers/create`, without image, labels and namespaces.
 
-    `given` are the devices, with their paths in the container and their permissions. `all_capabilities` says that this
-    host can give every capability, which Docker's privileged mode needs. Raises ValueError for what Docker cannot do.
+    `devices` holds (device, container path, permissions). `all_capabilities` says that this host can grant every
+    capability, which Docker's privileged mode needs. `group_names` are the groups in the image. Raises ValueError for
+    features that Docker does not support.
     """
     process, linux = spec["process"], spec["linux"]
     user = process["user"]

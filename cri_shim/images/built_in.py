@@ -1,12 +1,12 @@
 """The two images that the shim makes itself, so that pods can run without a registry.
 
-pause: a static program of two hundred bytes. It waits for SIGTERM or SIGINT and exits. It ignores SIGCHLD with
+pause: a static binary of two hundred bytes. It waits for SIGTERM or SIGINT and exits. It ignores SIGCHLD with
 SA_NOCLDWAIT, so that as process 1 of a shared process namespace it leaves no zombies. It is written as machine code, so
 nothing must be compiled or downloaded.
 
 `skiff.local/toolbox:latest`: busybox with all its applets, made from the host's static busybox. Shell, wget, nslookup,
 ping and `httpd` for tests and examples, on machines that can pull no image. Its default command is `web 8080`: it
-serves /www, `GET /cgi-bin/hostname` responds with the pod's name, and it ends on SIGTERM.
+serves /www, `GET /cgi-bin/hostname` responds with the pod's name, and it exits on SIGTERM.
 """
 
 import os
@@ -23,7 +23,7 @@ GO_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 
 #: struct sigaction {SIG_IGN, SA_NOCLDWAIT|SA_NOCLDSTOP, no restorer, empty mask}, then the set {SIGINT, SIGTERM}.
 _DATA = struct.pack("<QQQQQ", 1, 3, 0, 0, 1 << 1 | 1 << 14)
-#: By uname's name of the machine.
+#: Machine code, keyed by `uname -m`.
 _CODE = {
     "x86_64": (
         "bf11000000 488d3554000000 31d2 41ba08000000"  # SIGCHLD, the action, 0, 8
@@ -53,7 +53,7 @@ _CODE = {
 def pause_program(architecture: str) -> bytes:
     """Returns a complete ELF file for the architecture."""
     if architecture not in MACHINES:
-        raise ValueError(f"no pause program for the architecture {architecture}")
+        raise ValueError(f"no pause binary for the architecture {architecture}")
     return static_program(bytes.fromhex(_CODE[architecture]) + _DATA, architecture)
 
 
@@ -80,7 +80,7 @@ def pause_image(architecture: str) -> BuiltImage:
 TOOLBOX_IMAGE = "skiff.local/toolbox:latest"
 CANDIDATES = ("/bin/busybox", "/usr/bin/busybox", "/usr/bin/busybox.static")
 ELF = b"\x7fELF"
-#: Names in /bin that do not lead to the host's BusyBox.
+#: Names in /bin that are not symlinks to BusyBox.
 OWN = ("sh", "ash", "wget")
 
 _PASSWD = "root:x:0:0:root:/root:/bin/sh\nwww:x:82:82:www:/www:/bin/false\nnobody:x:65534:65534:nobody:/:/bin/false\n"
@@ -130,7 +130,7 @@ def toolbox_entries() -> list[FileEntry]:
     with open(path, "rb") as file:
         program = file.read()
     if not program.startswith(ELF) or b"/ld-linux" in program or b"/ld-musl" in program:
-        raise NoBusyboxError(f"{path} is not a statically linked program: install the package busybox-static")
+        raise NoBusyboxError(f"{path} is not a statically linked binary: install the package busybox-static")
     listing = subprocess.run([path, "--list"], check=True, capture_output=True, text=True)
     applets = sorted(set(listing.stdout.split()) - {"busybox"})
     # The shell is the same program without an applet `wget`, so that it finds /bin/wget. Debian's BusyBox shell prefers

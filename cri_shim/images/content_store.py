@@ -104,7 +104,7 @@ class ContentStore:
         return True
 
     async def _protect(self, kind: str, name: str, lease: str) -> None:
-        """Call it before you look whether something is here, or the garbage collector could come in between."""
+        """Adds a resource to a lease. Call it before checking for existence, to avoid racing the garbage collector."""
         request = pb.AddResourceRequest(id=lease, resource=pb.Resource(id=name, type=kind))
         await self._containerd.call(LEASES, "AddResource", request, Empty)
 
@@ -146,7 +146,7 @@ class ContentStore:
     async def write(
         self, ref: str, chunks: AsyncIterator[bytes], *, digest: str, size: int, lease: str, offset: int = 0
     ) -> None:
-        """Streams into the store; containerd refuses to commit if the bytes do not have the digest."""
+        """Streams a blob into the content store. containerd rejects the commit if the digest does not match."""
         self._unsynced.add(lease)
         if digest in self._damaged:
             with _disk_errors():
@@ -196,10 +196,10 @@ class ContentStore:
         await self.label(digest, {f"{GC_CONTENT}.{index}": child for index, child in enumerate(children)})
 
     async def unpack(self, manifest: bytes, lease: str) -> str:
-        """Writes the manifest, whose other parts are here, and applies each layer to the snapshot of the ones below.
-        Returns the digest of the config, which is the image's id. Its label protects all snapshots.
+        """Writes a manifest whose blobs are present, and unpacks its layers into snapshots.
 
-        Raises ValueError for a malformed manifest or config; the content then goes with the lease.
+        Returns the config's digest, which is the image ID; a label on the config protects all snapshots. Raises
+        ValueError for a malformed manifest or config; the content is then collected with the lease.
         """
         parse(manifest, ImageManifest, "the manifest")
         document = json.loads(manifest)
@@ -231,7 +231,7 @@ class ContentStore:
                 DIFF, "Apply", request, pb.ApplyResponse, timeout=1800.0, lease=lease
             )
             if response.applied.digest != diff_id:
-                raise RpcError(Code.DATA_LOSS, f"layer {layer['digest']} unpacks to another content than {diff_id}")
+                raise RpcError(Code.DATA_LOSS, f"layer {layer['digest']} does not match its diff ID {diff_id}")
             if self._repair and await self._containerd.has_snapshot(name):
                 await self._repair_layer(name, top_directory(mounts), lease)
                 await self._containerd.remove_snapshot(key)

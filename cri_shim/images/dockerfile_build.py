@@ -44,7 +44,7 @@ class BuildError(Exception):
 class Builder:
     """Builds images with buildah.
 
-    `folder` holds the build cache, `run` the state that does not outlive a restart. `containerd` is containerd's root
+    `directory` holds the build cache, `run` the state that a restart discards. `containerd` is containerd's root
     directory.
     """
 
@@ -58,7 +58,7 @@ class Builder:
     ) -> list[str]:
         """Builds an image, loads it into containerd, and returns its names. Raises BuildError.
 
-        `given` holds the `--build-arg` values; `options` are additional flags.
+        `build_args` holds the `--build-arg` values; `options` are additional flags.
         """
         text = await asyncio.to_thread(dockerfile.read_text)
         bases = {}
@@ -79,11 +79,11 @@ class Builder:
 
     @property
     def _caches(self) -> Path:
-        """What `RUN --mount=type=cache` keeps: buildah makes them in the directory for temporary files."""
+        """The directory for `RUN --mount=type=cache` data, which buildah creates under TMPDIR."""
         return self.folder / "tmp"
 
     def _build(self, name: str, bases: Mapping[str, Obj], flags: Sequence[str], made: Path) -> None:
-        """Leaves the image in `made`. `bases`: the manifests' descriptors of images on this node."""
+        """Builds the image into `work_dir`. `bases` holds the manifest descriptors of base images on this node."""
         if shutil.which("buildah") is None:
             raise BuildError("this needs buildah: install the package of that name, as with `apt install buildah`")
         self._caches.mkdir(parents=True, exist_ok=True)
@@ -121,7 +121,7 @@ class Builder:
                 self.prune()
 
     def _discard_cache(self) -> None:
-        self._buildah("rm", "--all")  # what builds have left that were killed
+        self._buildah("rm", "--all")  # containers left by killed builds
         self._buildah("rmi", "--all", "--force")
         shutil.rmtree(self._caches)
         self._caches.mkdir()
@@ -133,7 +133,7 @@ class Builder:
         (layout / "oci-layout").write_text('{"imageLayoutVersion":"1.0.0"}')
         for base, descriptor in bases.items():
             (layout / "index.json").write_text(json.dumps({"schemaVersion": 2, "manifests": [descriptor]}))
-            # It makes a name of the path, which must be fit for one.
+            # buildah derives an image name from the path, so the path must be valid as a name.
             self._buildah("tag", self._buildah("pull", "--quiet", "oci:layout", folder=made), base)
         (made / "registries.conf").write_text(registries_conf(self.mirrors))
         # On the host's network: a bridge with rules of its own would stay on the node.
@@ -142,7 +142,7 @@ class Builder:
         self._buildah("push", "--quiet", name, f"docker-archive:{made}/image.tar:{name}")
 
     def _buildah(self, command: str, *arguments: str, folder: Path | None = None) -> str:
-        """What it prints as its result; all else goes to the terminal."""
+        """Runs buildah and returns its stdout. Build output and errors go to the terminal. Raises BuildError."""
         words = ("buildah", f"--root={self.folder}", f"--runroot={self.run}", command, *arguments)
         shown = sys.stderr if command == "build" else subprocess.PIPE
         environment = {**os.environ, "TMPDIR": str(self._caches)}
@@ -162,9 +162,7 @@ def named_images(dockerfile: str, given: Mapping[str, str]) -> set[str]:
 
 
 def registries_conf(mirrors: Mapping[str, str]) -> str:
-    """Returns the file registries.conf (containers-registries.conf(5)): short names are Docker's, and the node's
-    mirrors.
-    """
+    """Renders containers-registries.conf(5) with the node's mirrors, and docker.io for short names."""
     lines = [f'unqualified-search-registries = ["{DEFAULT_DOMAIN}"]']
     for registry, url in mirrors.items():
         place = urlsplit(url)

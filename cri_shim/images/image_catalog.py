@@ -31,7 +31,7 @@ class ImageInfo:
     digests: list[str] = field(default_factory=list)
     names: list[str] = field(default_factory=list)
     pinned: bool = False
-    #: When each tag came to be on a node without a registry; 0 if that is not known.
+    #: When each tag was built or loaded on a node; 0 if unknown.
     loaded: dict[str, float] = field(default_factory=dict)
 
     @property
@@ -52,7 +52,7 @@ class ImageInfo:
     def is_loaded_as(self, name: Reference) -> bool:
         """Returns whether it was built or loaded under this name: pulled images have a digest of their repository.
 
-        Only a tag counts: by its id, anybody could have an image that was pulled with others' credentials.
+        Only a tag counts: by ID, any pod could use an image that was pulled with others' credentials.
         """
         return str(name) in self.tags and not any(known.startswith(f"{name.name}@") for known in self.digests)
 
@@ -72,7 +72,7 @@ def choose_platform(index: Mapping[str, Any], architecture: str) -> Mapping[str,
 
 
 def find_image(images: Sequence[ImageInfo], text: str) -> ImageInfo | None:
-    """Finds an image by id, by the beginning of an id, or by any form of its name. Raises ValueError for no name."""
+    """Finds an image by ID, ID prefix, or any form of its name. Raises ValueError for an invalid name."""
     bare = text.removeprefix("sha256:")
     if len(bare) >= 7 and all(character in "0123456789abcdef" for character in bare):
         matches = [image for image in images if image.id.removeprefix("sha256:").startswith(bare)]
@@ -103,7 +103,7 @@ class ImageCatalog:
             except (RpcError, ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
                 if isinstance(error, RpcError) and error.code in (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED):
                     raise  # that says nothing about the image
-                # A name without local content, of another architecture, or of another form is no image of this node.
+                # Skip names without local content, for another architecture, or in an unknown format.
                 continue
             info = images.setdefault(facts[0], ImageInfo(*facts))
             info.names.append(named.name)
@@ -117,7 +117,7 @@ class ImageCatalog:
         return list(images.values())
 
     async def find(self, text: str) -> ImageInfo | None:
-        """Finds an image by id, by the beginning of an id, or by any form of its name."""
+        """Finds an image by ID, ID prefix, or any form of its name."""
         return find_image(await self.list(), text)
 
     async def remove(self, info: ImageInfo) -> None:
@@ -136,7 +136,7 @@ class ImageCatalog:
         raise ValueError(f"the image {info.id} is gone")
 
     async def _manifest(self, media_type: str, digest: str) -> tuple[str, dict[str, Any]]:
-        """The manifest for this machine's architecture; the target may be an index of several."""
+        """Returns (digest, manifest) for this machine's architecture, resolving an index if needed."""
         document = await self._content.read_json(digest)
         if media_type in INDEX_TYPES or "manifests" in document:
             chosen = choose_platform(document, self._architecture)

@@ -54,7 +54,7 @@ class ImageConfig(Struct):
 
 
 def parse(data: bytes, shape: type[T], what: str) -> T:
-    """Decodes untrusted JSON. Raises ValueError that names `what` and the invalid field."""
+    """Decodes untrusted JSON. Raises ValueError that includes `description` and the invalid field."""
     if len(data) > MAX_DOCUMENT_BYTES or sum(map(data.count, (b",", b"[", b"{"))) > MAX_VALUES:
         raise ValueError(f"{what} has more than {MAX_DOCUMENT_BYTES} bytes or {MAX_VALUES} values")
     try:

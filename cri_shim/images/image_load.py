@@ -18,7 +18,7 @@ from cri_shim.images.image_documents import MAX_DOCUMENT_BYTES
 from cri_shim.images.image_refs import full_name, parse_reference
 from cri_shim.images.registry_types import INDEX_TYPES
 
-#: What reading a damaged archive raises.
+#: The exceptions that reading a corrupt archive can raise.
 DAMAGED = (LookupError, TypeError, AttributeError, ValueError, EOFError, zlib.error, tarfile.TarError, TooLarge)
 
 CHUNK = 1 << 20
@@ -29,7 +29,7 @@ class ArchiveError(Exception):
 
 
 class TarFiles:
-    """Access by name to the files of a saved image, which is a tar file or, below, a directory in OCI layout."""
+    """Reads the files of an image tar archive by name."""
 
     def __init__(self, archive: tarfile.TarFile) -> None:
         self._archive = archive
@@ -99,7 +99,7 @@ def read(files: ImageFiles, name: str) -> bytes:
 
 
 def _missing(name: str) -> ArchiveError:
-    return ArchiveError(f"the image archive names {name} but does not hold it")
+    return ArchiveError(f"the image archive refers to {name} but does not contain it")
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,7 +131,7 @@ class ImageLoader:
                 try:
                     return await self._load(files, path, name, lease)
                 except DAMAGED as error:
-                    raise ArchiveError(f"{path} is damaged or no image archive ({error})") from error
+                    raise ArchiveError(f"{path} is corrupt or not an image archive ({error})") from error
 
     async def _load(self, files: ImageFiles, path: str, name: str, lease: str) -> list[str]:
         if files.has("manifest.json"):
@@ -145,26 +145,26 @@ class ImageLoader:
         elif files.has("index.json"):
             images, store = _layout_images(files, path, name, self._architecture), self._store_layout
         else:
-            raise ArchiveError(f"{path} holds neither manifest.json nor index.json: not an image archive")
+            raise ArchiveError(f"{path} contains neither manifest.json nor index.json: not an image archive")
         names = [name for image in images for name in image.names]
         if twice := next((name for name in names if names.count(name) > 1), None):
-            raise ArchiveError(f"{path} holds several images that would all be called {twice}; leave the tag out of it")
+            raise ArchiveError(f"{path} contains several images that would all be named {twice}; omit the tag")
         stored = [await store(files, image.entry, lease) for image in images]
         digests = [await self._content.unpack(manifest, lease) for manifest in stored]
-        # Names are created last: until then images are invisible, and after a failure all goes with the lease.
+        # Create names last: until then the images are invisible, and after a failure they are collected with the lease.
         for image, manifest, digest in zip(images, stored, digests, strict=True):
             await self._name(manifest, [*image.names, digest], lease)
         return [shown for image, digest in zip(images, digests, strict=True) for shown in image.names or [digest]]
 
     async def _store_docker(self, files: ImageFiles, entry: Mapping[str, Any], lease: str) -> bytes:
-        """Stores the image's parts; returns its manifest."""
+        """Stores the config and layers of a `docker save` image, and returns a manifest for them."""
         config = read(files, entry["Config"])
         layers = [await self._store_file(files, name, lease) for name in entry.get("Layers") or []]
         await self._content.write_bytes(config, lease)
         return encode_manifest(config, layers)
 
     async def _store_layout(self, files: ImageFiles, entry: Mapping[str, Any], lease: str) -> bytes:
-        """Stores the image's parts; returns its manifest."""
+        """Stores the config and layers of an OCI layout image, and returns its manifest."""
         manifest = read(files, blob_path(entry["digest"]))
         document = json.loads(manifest)
         if entry.get("mediaType") in INDEX_TYPES or "manifests" in document:
@@ -173,14 +173,14 @@ class ImageLoader:
         for blob in [document["config"], *document["layers"]]:
             stored = await self._store_file(files, blob_path(blob["digest"]), lease)
             if stored["digest"] != blob["digest"]:
-                raise ArchiveError(f"{blob['digest']} has other bytes than its name says: the archive is damaged")
+                raise ArchiveError(f"{blob['digest']} does not match its digest: the archive is corrupt")
         return manifest
 
     async def _name(self, manifest: bytes, names: Sequence[str], lease: str) -> None:
         media_type = json.loads(manifest).get("mediaType") or MANIFEST_TYPE
         labels = {**MANAGED_LABELS, LOADED_LABEL: str(self._content.clock.now())}
         for name in names:
-            kept = labels if name.startswith("sha256:") else {**labels, PINNED_LABEL: "pinned"}  # may be nowhere else
+            kept = labels if name.startswith("sha256:") else {**labels, PINNED_LABEL: "pinned"}  # cannot be re-pulled
             await self._content.set_name(name, media_type, digest_of(manifest), len(manifest), kept, lease)
 
     async def _store_file(self, files: ImageFiles, name: str, lease: str) -> dict[str, Any]:

@@ -53,7 +53,7 @@ class ImagePuller:
                 await client.close()
 
     async def copy(self, source: ImageSource, reference: Reference, loaded: float) -> None:
-        """Copies an image from another node, where it was loaded at time `loaded`. Raises RegistryError or RpcError."""
+        """Copies an image from another node, keeping its `loaded_at` time. Raises RegistryError or RpcError."""
         async with self._locks.of(str(reference)), self._content.lease() as lease:
             await self._pull(source, reference, lease, {LOADED_LABEL: str(loaded)})
 
@@ -75,7 +75,7 @@ class ImagePuller:
         if top is not manifest:
             await self._content.write_bytes(top.body, lease)
             await self._content.label_children(top.digest, [manifest.digest])
-        # Only what a registry has is known by a digest there.
+        # Only images from a registry get a repo digest.
         names = [config_digest] if loaded else [f"{reference.name}@{top.digest}", config_digest]
         if reference.tag and not reference.digest:
             names.insert(0, reference.tagged)

@@ -71,9 +71,9 @@ _PACKING = re.compile(r"(\.(tar|tgz|tbz2?|txz|gz|bz2|xz|zst|oci))+\Z", re.IGNORE
 
 
 def full_name(written: str, wanted: str, path: str) -> str:
-    """Returns the full reference of an image with the name `written` in the file at `path`. Raises ValueError.
+    """Returns the full reference for an image called `archive_name` in the file at `path`. Raises ValueError.
 
-    `wanted` is what the user requested, or "". A name without a tag keeps the tag of the archive. The OCI layout only
+    `requested_name` is the user's choice, or "". Without a tag, it keeps the tag of the archive. The OCI layout only
     stores the tag (image-spec, annotations: `org.opencontainers.image.ref.name`). Many archives have the same one, so
     it cannot serve as a name.
     """

@@ -36,7 +36,7 @@ TIMEOUT_SECONDS = 3.0
 
 @dataclass(frozen=True, slots=True)
 class PeerImage:
-    """An image on another node, which is read like one of a registry. `found` is what its node says of it."""
+    """An image on another node, read like an image in a registry. `descriptor` is that node's description of it."""
 
     kubelet: RestClient
     path: str
@@ -46,7 +46,7 @@ class PeerImage:
         async with self.blob(digest := self.found["digest"]) as chunks:
             body = await read_limited(chunks, MAX_DOCUMENT_BYTES)
         if digest_of(body) != digest:
-            raise RegistryError(f"{self.kubelet.config.server} gives another manifest than {digest}")
+            raise RegistryError(f"{self.kubelet.config.server} returned a manifest that does not match {digest}")
         return Manifest(self.found["mediaType"], digest, body)
 
     @asynccontextmanager
@@ -54,11 +54,11 @@ class PeerImage:
         try:
             yield self.kubelet.stream(self.path, {"digest": digest, "offset": str(offset)}, 10 * TIMEOUT_SECONDS)
         except failures() as error:
-            raise RegistryError(f"{self.kubelet.config.server} does not give {digest}: {error}") from error
+            raise RegistryError(f"{self.kubelet.config.server} failed to serve {digest}: {error}") from error
 
 
 async def copy_newer(flags: Mapping[str, Any], puller: ImagePuller, image: Reference, than: float) -> bool:
-    """Copies the newest image of this name if it was loaded after the time `than`."""
+    """Copies the newest image of this name if it was loaded after time `newer_than`. Returns whether it did."""
     path, clients = f"/images/{image}", list[RestClient]()
 
     async def ask(kubelet: RestClient) -> PeerImage | None:
@@ -84,10 +84,10 @@ async def copy_newer(flags: Mapping[str, Any], puller: ImagePuller, image: Refer
         if newest is None or newest.found["loaded"] <= than:
             return False
         await puller.copy(newest, image, newest.found["loaded"])
-        logger.info("image %s is that of %s", image, newest.kubelet.config.server)
+        logger.info("copied image %s from %s", image, newest.kubelet.config.server)
         return True
     except failures(KubeConfigError, RegistryError, RpcError) as error:
-        logger.warning("image %s cannot be had from other nodes: %s", image, str(error) or "no answer")
+        logger.warning("cannot pull image %s from other nodes: %s", image, str(error) or "timed out")
         return False
     finally:
         for client in clients:

@@ -61,7 +61,7 @@ class RegistryClient:
 
     @asynccontextmanager
     async def blob(self, digest: str, offset: int = 0) -> AsyncIterator[AsyncIterator[bytes]]:
-        """The blob's bytes from `offset` on, also if the registry ignores range requests."""
+        """Streams a blob from `offset`, even if the registry ignores range requests."""
         headers = {"Range": f"bytes={offset}-"} if offset else {}
         async with self._get(f"/v2/{self._reference.repository}/blobs/{digest}", headers, streamed=True) as response:
             self._raise_for(response, digest)
@@ -90,14 +90,14 @@ class RegistryClient:
                 raise RegistryError(f"registry {self._base} cannot be read: {self._reason(error)}") from error
 
     def _reason(self, error: BaseException) -> str:
-        """Says what to do about the two failures that new users meet. Their kind is in the chain of causes."""
+        """Describes an error, with a hint if its cause is a plain HTTP registry or a DNS failure."""
         cause: BaseException | None = error
         while cause is not None:
             if isinstance(cause, ssl.SSLError) and cause.reason == "WRONG_VERSION_NUMBER":
                 plain = f"{self._reference.domain}=http://{self._base.removeprefix('https://')}"
-                return f"it answers without TLS; to use it anyway: skiff up --registry-mirror {plain}"
+                return f"it responds without TLS; to allow plain HTTP: skiff up --registry-mirror {plain}"
             if isinstance(cause, socket.gaierror):
-                return f"this node finds no address for the name ({cause.strerror}); see /etc/resolv.conf"
+                return f"DNS lookup failed on this node ({cause.strerror}); see /etc/resolv.conf"
             cause = cause.__cause__ or cause.__context__
         return str(error) or type(error).__name__
 
@@ -112,7 +112,7 @@ class RegistryClient:
         fields = dict(_CHALLENGE.findall(challenge))
         realm = fields.get("realm", "")
         if scheme != "bearer" or urlsplit(realm).scheme not in ("http", "https"):
-            raise RegistryError(f"registry {self._base} asks for an unknown kind of authentication", denied=True)
+            raise RegistryError(f"registry {self._base} requires an unknown authentication scheme", denied=True)
         parameters = {name: fields[name] for name in ("service", "scope") if name in fields}
         parameters.setdefault("scope", f"repository:{self._reference.repository}:pull")
         if credentials.identity_token:
@@ -122,7 +122,7 @@ class RegistryClient:
             login = (credentials.username, credentials.password) if credentials.username else None
             response = await self._http.get(realm, params=parameters, auth=login)
         if (code := response.status_code) != 200:
-            raise RegistryError(f"the token service {realm} answered {code}", denied=code < 500 and code != 429)
+            raise RegistryError(f"the token service {realm} returned {code}", denied=code < 500 and code != 429)
         document = parse(response.content, dict, f"the response of the token service {realm}")
         return f"Bearer {document.get('token') or document.get('access_token') or ''}"
 
@@ -132,8 +132,8 @@ class RegistryClient:
         if response.status_code == 404:
             raise RegistryError(f"{self._reference}: not found", not_found=True)
         if response.status_code in (401, 403):
-            raise RegistryError(f"{self._reference}: the registry refuses access ({response.status_code})", denied=True)
-        raise RegistryError(f"{self._reference}: the registry answered {response.status_code} for {wanted}")
+            raise RegistryError(f"{self._reference}: pull access denied ({response.status_code})", denied=True)
+        raise RegistryError(f"{self._reference}: the registry returned {response.status_code} for {wanted}")
 
 
 async def _skipping(chunks: AsyncIterator[bytes], skip: int) -> AsyncIterator[bytes]:

@@ -25,7 +25,7 @@ class SharedImages:
         self._images, self._content, self._puller, self._flags = images, content, puller, flags
 
     async def copy_newer(self, image: Reference, than: float) -> bool:
-        """Copies an image from another node that loaded it after time `than`. Returns whether it did."""
+        """Copies an image from another node that loaded it after `newer_than`. Returns whether it did."""
         if not self._flags["kubeconfig"]:
             return False
         from cri_shim.images import peer_images  # it takes 9 MB, and few nodes need it
@@ -43,6 +43,6 @@ class SharedImages:
             return
         document = await self._content.read_json(manifest["digest"])
         if request.digest not in {part["digest"] for part in (manifest, document["config"], *document["layers"])}:
-            raise RpcError(Code.NOT_FOUND, f"{request.digest} is no part of {request.image}")
+            raise RpcError(Code.NOT_FOUND, f"{request.digest} is not part of {request.image}")
         async for data in self._content.chunks(request.digest, request.offset):
             yield shared.ReadResponse(data=data)

@@ -21,12 +21,12 @@ class HostTraits:
     hugetlb: bool = True
     seccomp: bool = True
     recursive_read_only: bool = False
-    #: Whether containers can have other users than the host.
+    #: Whether user namespaces are supported.
     user_namespaces: bool = False
     apparmor: bool = False
     #: The default AppArmor profile for containers, if the kernel has loaded it.
     apparmor_default: str = ""
-    #: Whether the kernel can leave a container's writable layer in memory.
+    #: Whether overlayfs supports the `volatile` mount option.
     volatile_layers: bool = False
 
 

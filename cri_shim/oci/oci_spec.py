@@ -58,7 +58,7 @@ class ContainerInputs:
     image_config: Mapping[str, Any]
     user: ResolvedUser
     target_pid: int = 0
-    host_name: str = ""  # what pods on the host's network are called
+    host_name: str = ""  # the hostname of hostNetwork pods
     binds: Sequence[BindMount] = ()
     devices: Sequence[tuple[HostDevice, str, str]] = ()  # device, path in the container, permissions
     host_devices: Sequence[HostDevice] = ()
@@ -74,8 +74,9 @@ def sandbox_spec(
     read_profile: Callable[[str], str],
     userns: str = "",
 ) -> dict[str, Any]:
-    """Returns the spec of the pause container, which keeps the pod's namespaces and runs no user code. `netns` and
-    `userns` are the files of namespaces that are there already.
+    """Returns the OCI spec of the pause container, which holds the pod's namespaces and runs no user code.
+
+    `netns` and `userns` are the paths of existing namespaces.
     """
     context = config.linux.security_context
     options = context.namespace_options
@@ -159,7 +160,7 @@ def container_spec(inputs: ContainerInputs, traits: HostTraits, read_profile: Ca
         "cgroupsPath": cgroups_path(inputs.sandbox_config.linux.cgroup_parent, inputs.container_id, traits),
         "namespaces": _container_namespaces(inputs, traits),
         "devices": [{**device, "path": path} for path, device in devices.items()],
-        # The widest that one of its mounts has.
+        # The most permissive propagation among its mounts.
         "rootfsPropagation": PROPAGATION[max((m.propagation for m in config.mounts), default=cri.PROPAGATION_PRIVATE)],
         **user_namespace_mappings(context.namespace_options, traits),
     }
@@ -174,8 +175,8 @@ def container_spec(inputs: ContainerInputs, traits: HostTraits, read_profile: Ca
     annotations["io.kubernetes.cri.container-name"] = config.metadata.name
     annotations["io.kubernetes.cri.image-name"] = config.image.image
     if inputs.sandbox.pinned:
-        # containerd runs all containers of a sandbox under one process of its own, which belongs to the first of them:
-        # the pause container. Without one, each container gets its own, since the first may end before the others.
+        # containerd groups a sandbox's containers under the containerd-shim of the first one: the pause container.
+        # Without it, each container gets its own shim, since the first may exit before the others.
         annotations["io.containerd.runc.v2.group"] = inputs.container_id
     spec = {
         "ociVersion": "1.0.2",
@@ -196,7 +197,7 @@ def _process(inputs: ContainerInputs, caps: dict[str, list[str]], traits: HostTr
         user["additionalGids"] = list(inputs.user.groups)
     args = process_args(config, image)
     if not args:
-        raise ValueError("no command is given, neither in the container's config nor in its image")
+        raise ValueError("no command specified in the container's config or its image")
     return {
         "terminal": config.tty,
         "user": user,
@@ -227,7 +228,7 @@ def environment(config: cri.ContainerConfig, image: Mapping[str, Any], hostname:
 def _container_namespaces(inputs: ContainerInputs, traits: HostTraits) -> list[dict[str, Any]]:
     options = inputs.config.linux.security_context.namespace_options
     if inputs.sandbox.pinned and options.pid == POD:
-        raise ValueError("the container wants to share processes with its pod, whose sandbox was made without that")
+        raise ValueError("the container requests the pod's PID namespace, but the sandbox has no shared one")
     own = {kind: inputs.sandbox.namespace(kind) for kind in ("pid", "ipc", "net", "uts", "user")}
     namespaces: list[dict[str, Any]] = [{"type": "mount"}]
     if user_namespace_mappings(options, traits):
@@ -249,7 +250,7 @@ def _container_namespaces(inputs: ContainerInputs, traits: HostTraits) -> list[d
 
 
 def _mount(source: str, target: str, *options: str, kind: str = "") -> dict[str, Any]:
-    """`kind`: by default the same as `source`, as for the kernel's own file systems."""
+    """Returns an OCI mount. `fs_type` defaults to `source`, as for kernel filesystems such as proc."""
     return {"destination": target, "type": kind or source, "source": source, "options": list(options)}
 
 
@@ -298,7 +299,7 @@ def _pod_mount(mount: cri.Mount, image_mounts: Mapping[str, str]) -> dict[str, A
         options.append("rro")
     options.append("ro" if mount.readonly or mount.image.image else "rw")
     entry = _mount(source, mount.container_path, *options, kind="bind")
-    # The kernel cannot map the users of an overlay as a whole.
+    # The kernel cannot idmap an overlay mount.
     return entry if mount.image.image else entry | mappings(mount.uidMappings, mount.gidMappings)
 
 

@@ -1,4 +1,4 @@
-"""The life of a pod sandbox: creates and removes its network namespace and its pause container."""
+"""The pod sandbox lifecycle: creates and removes its network namespace and its pause container."""
 
 import asyncio
 import json
@@ -61,13 +61,13 @@ def cni_attachment(record: SandboxRecord, config: cri.PodSandboxConfig) -> Attac
 
 
 def bandwidth(annotations: Mapping[str, str]) -> dict[str, int]:
-    """Limits for the bandwidth plugin in bits per second, from the pod's annotations; ignores unreasonable ones."""
+    """Returns bandwidth plugin limits in bits per second from pod annotations. Out-of-range values are ignored."""
     limits: dict[str, int] = {}
     for direction in ("ingress", "egress"):
         with suppress(ValueError):
             rate = Quantity.parse(annotations.get(f"kubernetes.io/{direction}-bandwidth", "0")).value()
             if 1_000 <= rate <= 10**15:
-                # What passes in a second. With other runtimes, no limit holds before 256 MB have passed.
+                # The burst is one second of traffic. Other runtimes allow 256 MB before any limit applies.
                 limits |= {f"{direction}Rate": rate, f"{direction}Burst": min(max(rate, 2**20), 2**31 - 1)}
     return limits
 
@@ -85,7 +85,7 @@ class Sandboxes:
         name = _unique_name(config)
         taken = next((r.id for r in self._core.store.sandboxes.values() if _unique_name(r.pod_config()) == name), None)
         if taken or name in self._reserved:
-            owner = taken or "a sandbox that is being made"
+            owner = taken or "a sandbox that is being created"
             raise RpcError(Code.ALREADY_EXISTS, f'failed to reserve sandbox name "{name}": it is reserved for {owner}')
         self._reserved.add(name)
         try:
@@ -109,10 +109,10 @@ class Sandboxes:
             await self._backend.create(record, config)
             # CNI and runc each take a tenth of a second and are independent, so they run in parallel.
             await tasks.all_of(self._attach_network(record, config), self._start_pause(record, config))
-            await core.store.save(record)  # one without a process is incomplete, also after a restart
+            await core.store.save(record)  # a record without a PID counts as incomplete, also after a restart
             core.store.sandboxes[record.id] = record
             core.store.live_sandboxes.add(record.id)
-        except BaseException as error:  # whatever it is, nothing may be left: the pod's address, its processes
+        except BaseException as error:  # after any error, release the pod's IP and processes
             await asyncio.shield(self._abandon(record))
             if isinstance(error, RpcError) or not isinstance(error, Exception):
                 raise
@@ -128,7 +128,7 @@ class Sandboxes:
         record.cni_result = json.dumps(result)
         record.ips = addresses(result)
         if not record.ips:
-            raise CniError(f"network {network.name} gave the pod no address")
+            raise CniError(f"network {network.name} assigned no IP address to the pod")
         await announce(record.netns, INTERFACE, record.ips)
 
     async def _start_pause(self, record: SandboxRecord, config: cri.PodSandboxConfig) -> None:
@@ -177,7 +177,7 @@ class Sandboxes:
                 await core.store.save(record)
 
     async def _detach_network(self, record: SandboxRecord) -> None:
-        """When every plugin has released the network, the record forgets it, so that this happens only once."""
+        """Runs CNI DEL and removes the network namespace, then clears `network_list` so that this runs only once."""
         network = parse_network_list(record.network_list, "the sandbox's record")
         attachment = cni_attachment(record, record.pod_config())
         if not await asyncio.to_thread(linux_syscalls.is_pinned, record.netns):
@@ -208,12 +208,11 @@ def _unique_name(config: cri.PodSandboxConfig) -> str:
 
 
 async def announce(netns: str, interface: str, addresses: Iterable[str]) -> None:
-    """Announces a new sandbox's address to its neighbours. Only for IPv4. If it fails, the sandbox still works, but may
-    be unreachable at first.
+    """Sends a gratuitous ARP for a new sandbox's IPv4 addresses. On failure, the pod may be unreachable at first.
 
-    Addresses are reused after some hundred pods. Hosts that have talked to an address's previous pod, above all the
-    node itself, would send to that pod's interface for about ten more seconds. CNI's bridge plugin leaves the
-    announcement to the kernel, which sends it before the bridge forwards the new interface's packets.
+    Addresses are reused after a few hundred pods. Hosts that talked to an address's previous pod, above all the node
+    itself, would keep the stale MAC for about ten more seconds. CNI's bridge plugin leaves the announcement to the
+    kernel, which sends it before the bridge forwards the new interface's packets.
     """
     try:
         link = await linux_syscalls.socket_in_netns(netns, socket.AF_PACKET, socket.SOCK_RAW)
@@ -226,6 +225,6 @@ async def announce(netns: str, interface: str, addresses: Iterable[str]) -> None
                         link.send(announcement(hardware, address))
         finally:
             # The kernel first waits until no core uses the socket any more, which takes 10 ms or more.
-            tasks.spawn(asyncio.to_thread(link.close), "close the announcer's socket")
+            tasks.spawn(asyncio.to_thread(link.close), "close the ARP socket")
     except OSError as error:
         logger.warning("cannot announce the address of %s in %s: %s", interface, netns, error)

@@ -19,12 +19,12 @@ from cri_shim.stdio.log_file import LogFile, LogFramer, LogSpool
 
 logger = logging.getLogger(__name__)
 
-#: Reading pauses while a client has this many pieces of output queued, each of at most 64 KiB.
+#: Reading pauses while a client has this many chunks of output queued, each of at most 64 KiB.
 BACKLOG = 128
-#: How long the container waits for a client that takes nothing.
+#: How long the container waits for a client that reads nothing.
 STALL_SECONDS = 60.0
 DRAIN_SECONDS = 2.0
-#: As many pieces of earlier output as fit into a new client's queue.
+#: The maximum number of chunks of earlier output that are replayed to a new client.
 EARLY_PIECES = BACKLOG // 2
 
 
@@ -57,7 +57,7 @@ class ContainerOutput:
 class ContainerIO:
     """Connects a container's stdio FIFOs to its log file and to attached clients.
 
-    With `greet`, the first client also gets earlier output: `kubectl run -i` attaches after the start.
+    With `replay`, the first client also gets earlier output: `kubectl run -i` attaches after the start.
     """
 
     def __init__(
@@ -95,7 +95,7 @@ class ContainerIO:
                 loop.add_reader(descriptor, self._readable, descriptor)
 
     def resume(self) -> None:
-        """Continues after a restart of the shim. No event would tell that the container has ended meanwhile."""
+        """Resumes reading after a shim restart. Reads once immediately, since no event would signal an earlier EOF."""
         self.open()
         for descriptor in list(self._readers):
             self._readable(descriptor)
@@ -106,8 +106,9 @@ class ContainerIO:
             stream.spool.note(len(stream.framer.pending))
 
     def subscribe(self, heard: int = -1) -> Subscriber:
-        """Attaches a client to the output. `heard` is the number of log bytes it has read, as kubectl does
-        since 1.36.
+        """Attaches a client to the output.
+
+        `log_offset` is how many log bytes it has read, as kubectl does since 1.36.
         """
         subscriber = Subscriber(self._apply_backpressure)
         if self._greets:
@@ -172,7 +173,7 @@ class ContainerIO:
             async with asyncio.timeout(timeout):
                 await self.drained.wait()
         except TimeoutError:
-            logger.debug("output of %s still open after the container's end", self._folder)
+            logger.debug("output of %s still open after the container exited", self._folder)
 
     def close(self, *, remove: bool = False) -> None:
         """Closes the FIFOs and the log. A partial line is kept for the shim's next start; with `remove` it is written

@@ -38,7 +38,7 @@ def logged_bytes(lines: bytes, stream: str) -> int:
 
 
 def log_line(stream: str, now_ns: int, text: bytes) -> bytes:
-    """One line of a log; without a line break at its end, `text` is only a part."""
+    """Formats one CRI log line. If `text` has no trailing newline, the line is tagged as partial."""
     kind = b"F" if text.endswith(b"\n") else b"P"
     return b"%b %b %b %b\n" % (timestamp(now_ns), stream.encode(), kind, text.removesuffix(b"\n"))
 
@@ -75,8 +75,8 @@ class LogFramer:
 class LogFile:
     """A container's CRI log file. With an empty path, output is discarded.
 
-    The kubelet creates the last `own` path components. None may be a symlink: a pod that can write to the log directory
-    could otherwise redirect output to any file.
+    The kubelet creates the last `depth` path components. None may be a symlink: a pod that can write to the log
+    directory could otherwise redirect output to any file.
     """
 
     def __init__(self, path: str, own: int = 3) -> None:
@@ -108,7 +108,7 @@ class LogFile:
             # With a full disk, lines are lost, but the container continues.
             if not self._is_full:
                 logger.warning("log %s cannot be written: %s", self.path, error)
-            with suppress(OSError):  # the next line must not go on in the middle of this one
+            with suppress(OSError):  # drop the partial line, or the next would be appended to it
                 self.lines_after(self.length - len(lines) + len(view))
         self._is_full = bool(view)
 
@@ -124,7 +124,7 @@ class LogFile:
         return whole
 
     def output_after(self, length: int, most: int = 64 << 10) -> list[tuple[str, bytes]]:
-        """Returns the (stream, output) entries after offset `length`, limited to the last `most` bytes of the log."""
+        """Returns the (stream, output) entries after offset `length`, limited to the last `max_bytes` of the log."""
         if self._file < 0:
             return []
         start = max(length, self.length - most)
@@ -197,7 +197,7 @@ class LogSpool:
         return os.read(pipe, READ_SIZE)
 
     def note(self, held: int) -> None:
-        """Notes that everything except the last `held` bytes is in the log."""
+        """Records that everything except the last `pending` bytes is in the log."""
         if self._file < 0:
             return
         try:

@@ -29,7 +29,7 @@ WEBSOCKET_VERSIONS = (
 )
 STDIN, STDOUT, STDERR, ERROR, RESIZE, CLOSE = 0, 1, 2, 3, 4, 255
 STREAM_CREATION_TIMEOUT = 30.0
-#: How long output that is there at once waits for a WebSocket client that says nothing.
+#: How long immediately available output waits for the first message of a WebSocket client.
 SETTLE_SECONDS = 0.25
 
 #: Where the output of a process goes.
@@ -42,7 +42,7 @@ async def discard(data: bytes) -> None:
 
 @dataclass(frozen=True, slots=True)
 class RequestedStreams:
-    """The channels that the request asked for."""
+    """The streams that an exec or attach request enables."""
 
     stdin: bool
     stdout: bool
@@ -61,7 +61,7 @@ class CommandChannels:
     stderr: Sink | None = None
     resizes: asyncio.Queue[tuple[int, int]] = field(default_factory=lambda: asyncio.Queue(8))
     disconnected: asyncio.Event = field(default_factory=asyncio.Event)
-    #: Gets the status that the client is to see.
+    #: Sends the final status to the client.
     finish: Sink = discard
     tasks: list[Coroutine[Any, Any, None]] = field(default_factory=list)
     #: Set by the client's first message, if the protocol has no other sign that its streams are ready.
@@ -75,7 +75,7 @@ class CommandChannels:
     async def wait_output_sent(self, copying: Collection[asyncio.Task[None]], seconds: float) -> None:
         """Waits for the tasks that copy an exited process's remaining output.
 
-        A background process may keep the pipe open, so they get only `seconds`, excluding time spent on a slow client.
+        A background process may keep the pipe open, so they get only `timeout`, excluding time spent on a slow client.
         """
         for _ in range(100):
             if not (await asyncio.wait(copying, timeout=seconds / 100))[1]:
@@ -91,8 +91,9 @@ class CommandChannels:
                     await self.spoken.wait()
 
     def ends_with_input(self, config: cri.ContainerConfig) -> bool:
-        """Returns whether a client that has attached leaves when its input ends, as with containerd: `kubectl run -i`
-        returns, and the container waits for the next one. Otherwise the container's own input ends.
+        """Returns whether stdin EOF detaches the client, as with containerd, rather than closing the container's stdin.
+
+        After detaching, `kubectl run -i` returns, and the container waits for the next client.
         """
         return self.stdin is not None and config.stdin and (config.tty or not config.stdin_once)
 
@@ -140,7 +141,7 @@ async def spdy_channels(session: SpdySession, wanted: RequestedStreams, version:
         while expected - streams.keys():
             stream = await session.accept()
             if stream is None:
-                raise ConnectionError("the client left before it had opened its streams")
+                raise ConnectionError("the client disconnected before opening its streams")
             kind = stream.headers.get("streamtype", "")
             if kind in expected and kind not in streams:
                 streams[kind] = stream
@@ -187,7 +188,7 @@ async def _read_resizes(stream: SpdyStream, resizes: asyncio.Queue[tuple[int, in
 
 
 async def websocket_channels(pipe: WebSocketPipe, wanted: RequestedStreams, version: str) -> CommandChannels:
-    """Each message begins with its channel's number; a task distributes incoming ones."""
+    """Returns the channels of a WebSocket session. Each message begins with its channel's number."""
     stdin, spoken, is_v5 = Input(), asyncio.Event(), version.startswith("v5")
 
     async def send(channel: int, data: bytes) -> None:

@@ -57,7 +57,7 @@ class StreamRequest:
     command: tuple[str, ...] = ()
     ports: tuple[int, ...] = ()
     expires: float = 0.0
-    #: How many bytes of the log the client of an attach has read before, by the kubelet's URL; -1 for none.
+    #: How many log bytes an attaching client has already read, from the kubelet's URL query; -1 for none.
     heard: int = -1
 
 
@@ -114,7 +114,7 @@ class StreamingServer:
             elif upgrade.startswith("spdy/3.1"):
                 await self._spdy(head, ticket, wire)
             else:
-                await _send_error(wire, 400, "the request does not ask to upgrade to SPDY/3.1 or websocket")
+                await _send_error(wire, 400, "the request must upgrade to SPDY/3.1 or websocket")
             if ticket is not None:
                 linger = CLIENT_LINGER_SECONDS
         except HeadError as error:
@@ -190,8 +190,10 @@ class StreamingServer:
                 run = self._backend.exec if ticket.kind == "exec" else self._backend.attach
                 exit_code = await run(ticket, channels)
             except (OSError, RuntimeError, LookupError) as error:
-                doing = "executing command in" if ticket.kind == "exec" else "attaching to"
-                failure = f"error {doing} container: {error}"
+                if ticket.kind == "exec":
+                    failure = f"error executing command in container: {error}"
+                else:
+                    failure = f"error attaching to container: {error}"
             with contextlib.suppress(ConnectionError):
                 await channels.finish(status_bytes(exit_code, failure, version))
 

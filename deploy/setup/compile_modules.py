@@ -32,16 +32,16 @@ from component_base.compiled import FOLDER, MANIFEST, ROOT, checksum, prefer
 
 HOT = {
     "component_base": ("deadlines", "distribution", "varints"),
-    "component_base/http2": ("calls", "channel", "connection", "headers", "host", "plain", "stream"),
-    "etcd_raft/front/server": ("access",),
+    "component_base/http2": ("calls", "channel", "connection", "headers", "plain", "server", "stream"),
+    "etcd_raft/front/server": ("backend",),
     "etcd_raft/member": ("node", "proposals", "reads", "replica"),
     "etcd_raft/raft": ("core", "following", "leading", "log", "progress", "quorum", "rawnode", "reading", "voting"),
     "etcd_raft/store": ("machine",),
-    "etcd_raft/store/mvcc": ("keyspace", "loading", "reading", "shelving", "swap", "transaction", "watching", "wire"),
+    "etcd_raft/store/mvcc": ("keyspace", "loading", "reading", "spilling", "swap", "transaction", "watching", "wire"),
     "etcd_raft/transport": ("mailbox", "outgoing", "wire"),
     "etcd_raft/wal": ("log", "records"),
     # Interpreted classes cannot extend compiled ones.
-    "kubeclient": ("streams",),
+    "kubeclient": ("http2_connection",),
     "serving": ("http2",),
 }
 #: This file counts as a source in a checkout, since it has the list of modules.

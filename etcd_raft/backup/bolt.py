@@ -25,7 +25,7 @@ _META_FIELDS = struct.Struct("<IIIIQQQQQ")
 _BUCKET = struct.Struct("<QQ")
 _IS_BUCKET = 1
 _MAX_DEPTH = 64
-#: Elements between two pauses.
+#: Elements between two yields.
 _SLICE = 2000
 
 Items = Iterable[tuple[bytes, bytes]]
@@ -239,4 +239,4 @@ class Reader:
                 else:
                     raise DatabaseError(f"a page of its tree has flags {flags:#x}")
         except struct.error:
-            raise DatabaseError("a page of its tree is cut short") from None
+            raise DatabaseError("a page of its tree is truncated") from None

@@ -5,7 +5,7 @@
     auth         authEnabled, authRevision           authUsers, authRoles   name -> User, Role
     meta         compaction and version              members, members_removed, cluster   left to whoever restores
 
-All numbers are big-endian. Password hashes are not etcd's: whoever moves needs new passwords.
+All numbers are big-endian. Password hashes are not etcd's: passwords must be reset after a migration.
 """
 
 import heapq
@@ -180,7 +180,7 @@ def _keyspace(database: Reader) -> Keyspace:
 
 def _record(key: bytes, value: bytes) -> tuple[int, KeyRecord | None]:
     if len(key) not in (17, 18):
-        raise DatabaseError("a key in its bucket `key` is no revision")
+        raise DatabaseError("a key in its bucket `key` is not a revision")
     main = _REVISION.unpack_from(key)[0]
     if not value:
         return main, None

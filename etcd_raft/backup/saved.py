@@ -31,7 +31,7 @@ def read(path: Path, applied_index: int, skip_hash_check: bool = False) -> Store
     has_digest = size % _BLOCK == _DIGEST_BYTES
     if size <= _BLOCK or (size % _BLOCK and not has_digest):
         raise SnapshotFileError(
-            f"{path} is no saved snapshot or an incomplete one; fetch it again with `etcdctl snapshot save`"
+            f"{path} is not a snapshot, or is truncated; fetch it again with `etcdctl snapshot save`"
         )
     if not has_digest and not skip_hash_check:
         raise SnapshotFileError(
@@ -42,12 +42,12 @@ def read(path: Path, applied_index: int, skip_hash_check: bool = False) -> Store
         data = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)  # closed with the last reference to it
     end = size - _DIGEST_BYTES if has_digest else size
     if not skip_hash_check and hashlib.sha256(memoryview(data)[:end]).digest() != data[end:]:
-        raise SnapshotFileError(f"{path} is damaged: its checksum does not fit; use another copy")
+        raise SnapshotFileError(f"{path} is damaged: checksum mismatch; use another copy")
     try:
         return load(Reader(memoryview(data)[:end]), applied_index)
     except (DatabaseError, DecodeError) as problem:
         raise SnapshotFileError(
-            f"{path} holds no database of etcd ({problem}); it is damaged, or was saved by a version of this store "
+            f"{path} is not an etcd database ({problem}); it is damaged, or was saved by a version of this store "
             "older than that format: save it again from a running member"
         ) from None
 

@@ -91,9 +91,9 @@ def declare(flags: FlagSet) -> None:
 def check(values: Values) -> None:
     """Raises FlagError for a flag that is not supported."""
     if values["proxy"] != "off":
-        raise FlagError("--proxy: the v2 proxy is not there; let clients have all members as endpoints")
+        raise FlagError("--proxy: the v2 proxy is not supported; give clients all members as endpoints")
     if values["max-learners"] > 1 or values["experimental-max-learners"] > 1:
         raise FlagError("--max-learners: a cluster has one learner at a time; promote it before you add the next")
     for name, instead in {**_UNSUPPORTED_BOOLEANS, **_UNSUPPORTED_STRINGS}.items():
         if values[name]:
-            raise FlagError(f"--{name}: this store has no such thing; {instead}")
+            raise FlagError(f"--{name}: not supported; {instead}")

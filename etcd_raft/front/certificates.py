@@ -44,7 +44,7 @@ class CertificatePolicy:
         try:
             revoked = read_revocations(self.revocations)
         except (OSError, ValueError) as problem:
-            log.warning("nobody is admitted, since %s cannot be read: %s", self.revocations, problem)
+            log.warning("rejecting all certificates: CRL %s cannot be read: %s", self.revocations, problem)
             return True
         return revoked.get_revoked_certificate_by_serial_number(found.serial_number) is not None
 
@@ -75,11 +75,11 @@ def _parsed(file: Path, version: tuple[int, int, int]) -> "x509.CertificateRevoc
 
 
 def declare(flags: FlagSet) -> None:
-    flags.strings("client-cert-allowed-hostname", [], "clients' certificates must be good for one of these hosts")
+    flags.strings("client-cert-allowed-hostname", [], "client certificates must be valid for one of these hosts")
     flags.string("peer-cert-allowed-cn", "", "the common name that peers' certificates must have")
-    flags.strings("peer-cert-allowed-hostname", [], "peers' certificates must be good for one of these hosts")
-    flags.string("client-crl-file", "", "list of revoked certificates of clients (CRL); read when it changes")
-    flags.string("peer-crl-file", "", "list of revoked certificates of peers")
+    flags.strings("peer-cert-allowed-hostname", [], "peer certificates must be valid for one of these hosts")
+    flags.string("client-crl-file", "", "client certificate revocation list (CRL); reloaded on change")
+    flags.string("peer-crl-file", "", "peer certificate revocation list (CRL)")
 
 
 def admission(values: Values, prefix: str) -> CertificatePolicy:
@@ -102,7 +102,7 @@ def _revocations(values: Values, flag: str) -> Path | None:
     except OSError as problem:
         raise FlagError(f"--{flag}: cannot read {file}: {problem.strerror}") from None
     except ValueError as problem:
-        raise FlagError(f"--{flag}: {file} is no list of revoked certificates in PEM or DER: {problem}") from None
+        raise FlagError(f"--{flag}: {file} is not a CRL in PEM or DER: {problem}") from None
     return file
 
 

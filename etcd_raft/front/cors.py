@@ -14,15 +14,15 @@ _ALLOWED: Final = (
 
 
 def declare(flags: FlagSet) -> None:
-    flags.strings("cors", ["*"], "origins whose pages may read what plain HTTP answers")
-    flags.strings("host-whitelist", ["*"], "names under which plain HTTP clients may call this member without TLS")
+    flags.strings("cors", ["*"], "allowed origins for CORS (cross-origin resource sharing)")
+    flags.strings("host-whitelist", ["*"], "allowed Host headers of HTTP requests without TLS")
 
 
 @dataclass(frozen=True, slots=True)
 class CorsPolicy:
     """The --cors and --host-whitelist allow lists. An empty list, or one with `*`, allows everything."""
 
-    #: Origins whose pages may read the answers.
+    #: Origins whose pages may read the responses.
     origins: Sequence[str] = ()
     #: Host names allowed in requests without TLS; others may be DNS rebinding.
     hosts: Sequence[str] = ()

@@ -13,8 +13,8 @@ from etcd_raft.front.server.maintenance import API_VERSION, STORAGE_VERSION
 from etcd_raft.interfaces import EtcdError, ReplicatedLog
 
 HEALTH_SECONDS = 5.0
-HEALTHY = Gauge("etcd_server_health_success", "Answers of /health that all is well.")
-UNHEALTHY = Gauge("etcd_server_health_failures", "Answers of /health that something is wrong.")
+HEALTHY = Gauge("etcd_server_health_success", "Successful health checks.")
+UNHEALTHY = Gauge("etcd_server_health_failures", "Failed health checks.")
 
 Check = Callable[[], Awaitable[str]]
 
@@ -79,7 +79,7 @@ class Monitoring:
         return _json(503 if reason else 200, {"health": "false" if reason else "true", "reason": reason})
 
     async def _problem(self, query: str) -> str:
-        """ "" if all is well, otherwise the problem in etcd's words."""
+        """Returns etcd's reason for a failed health check, or an empty string if the member is healthy."""
         options = query.split("&")
         for alarm in self._alarms():
             if f"exclude={alarm}" not in options:

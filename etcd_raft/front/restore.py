@@ -36,7 +36,7 @@ def restore(path: Path, values: Values) -> str:
         raise FlagError("--bump-revision and --mark-compacted go together: give both or neither")
     data_dir = Path(values["data-dir"] or f"{values['name']}.etcd")
     if data_dir.exists() and (not data_dir.is_dir() or any(data_dir.iterdir())):
-        raise SnapshotFileError(f"--data-dir {data_dir} exists already and is not empty; name a new folder")
+        raise SnapshotFileError(f"--data-dir {data_dir} exists already and is not empty; pass a new directory")
     token = values["initial-cluster-token"]
     members = [
         Member(roster.member_id(urls, token), name, urls, ()) for name, urls in settings.initial_cluster(values).items()
@@ -72,15 +72,15 @@ def restore(path: Path, values: Values) -> str:
 def main(arguments: Sequence[str]) -> None:
     files = [a for n, a in enumerate(arguments) if n == 0 and not a.startswith("-")]
     known = FlagSet(PROGRAM, "FILE [flags]: a member's data directory from a saved snapshot")
-    known.string("name", "default", "the member's name, as it stands in --initial-cluster")
-    known.string("data-dir", "", "folder to make (default <name>.etcd)")
+    known.string("name", "default", "the member's name, as in --initial-cluster")
+    known.string("data-dir", "", "data directory to create (default <name>.etcd)")
     known.string("initial-cluster", "", "members of the new cluster: name=peer-url,…")
-    known.string("initial-cluster-token", "etcd-cluster", "tells clusters apart whose addresses are the same")
+    known.string("initial-cluster-token", "etcd-cluster", "distinguishes clusters that have the same addresses")
     known.strings("initial-advertise-peer-urls", ["http://localhost:2380"], "the member's peer URLs")
-    known.boolean("skip-hash-check", False, "take a file without a checksum, or with a wrong one")
+    known.boolean("skip-hash-check", False, "ignore a missing or wrong snapshot checksum")
     known.integer("bump-revision", 0, "how much to raise the revision, for clients that have seen later ones", 0)
     known.integer("least-revision", 0, "raise the revision to this one at least; with --bump-revision", 0)
-    known.boolean("mark-compacted", False, "call everything up to the raised revision compacted; with --bump-revision")
+    known.boolean("mark-compacted", False, "mark the bumped revision as compacted; with --bump-revision")
     values = known.parse(arguments[len(files) :])
     if not files:
         flags.fail(PROGRAM, "name the saved file first: python -m etcd_raft restore FILE --data-dir=…")

@@ -30,7 +30,7 @@ class StoreSettings:
     values: Values
     name: str
     data_dir: Path
-    #: Whether the log is on the disk before a write is answered.
+    #: Whether the WAL is fsynced before a write is acknowledged.
     syncs: bool
     listen_client: tuple[Address, ...]
     listen_peer: tuple[Address, ...]
@@ -74,29 +74,29 @@ class StoreSettings:
 
 def flag_set() -> FlagSet:
     flags = FlagSet(PROGRAM, "a member of the store: etcd's v3 API over a replicated log")
-    flags.string("name", "default", "this member's name, as it stands in --initial-cluster")
-    flags.string("data-dir", "", "folder of the log and the snapshots (default <name>.etcd)")
-    flags.string("wal-dir", "", "folder of the log, for a disk of its own (default <data-dir>/member/wal)")
-    flags.boolean("unsafe-no-fsync", False, "for tests: answer writes that a power cut can still undo")
-    flags.strings("listen-client-urls", ["http://localhost:2379"], "where clients are served")
-    flags.strings("listen-client-http-urls", [], "where /health, /version and /metrics are served besides")
-    flags.strings("advertise-client-urls", [], "client URLs to tell the cluster (default --listen-client-urls)")
-    flags.strings("listen-peer-urls", ["http://localhost:2380"], "where other members are served")
-    flags.strings("initial-advertise-peer-urls", ["http://localhost:2380"], "peer URLs to tell the cluster")
+    flags.string("name", "default", "this member's name, as in --initial-cluster")
+    flags.string("data-dir", "", "data directory, for the WAL and snapshots (default <name>.etcd)")
+    flags.string("wal-dir", "", "dedicated WAL directory (default <data-dir>/member/wal)")
+    flags.boolean("unsafe-no-fsync", False, "disable fsync, for tests; a power loss can lose data")
+    flags.strings("listen-client-urls", ["http://localhost:2379"], "URLs to listen on for client traffic")
+    flags.strings("listen-client-http-urls", [], "additional URLs for /health, /version and /metrics")
+    flags.strings("advertise-client-urls", [], "client URLs to advertise (default --listen-client-urls)")
+    flags.strings("listen-peer-urls", ["http://localhost:2380"], "URLs to listen on for peer traffic")
+    flags.strings("initial-advertise-peer-urls", ["http://localhost:2380"], "peer URLs to advertise")
     flags.strings("listen-metrics-urls", [], "where /metrics, /health, /livez and /readyz are served")
-    flags.choice("metrics", "basic", ("basic", "extensive"), "`extensive`: how long calls take, too")
+    flags.choice("metrics", "basic", ("basic", "extensive"), "`extensive` adds gRPC latency histograms")
     flags.string("peer-hosts-file", "", "URLs of hosts on which to look for members that have moved; read when needed")
     flags.choice("peer-thread", "auto", ("auto", "on", "off"), "a second thread talks to peers; auto: from 4 cores on")
     flags.string("initial-cluster", "", "members of the new cluster: name=peer-url,…")
-    flags.choice("initial-cluster-state", "new", ("new", "existing"), "found a cluster, or join one after `member add`")
-    flags.string("initial-cluster-token", "etcd-cluster", "tells clusters apart whose addresses are the same")
-    flags.boolean("force-new-cluster", False, "go on alone with this member's data; the others are lost for good")
+    flags.choice("initial-cluster-state", "new", ("new", "existing"), "new cluster, or join one after `member add`")
+    flags.string("initial-cluster-token", "etcd-cluster", "distinguishes clusters that have the same addresses")
+    flags.boolean("force-new-cluster", False, "force a new one-member cluster from this member's data")
     for prefix, what in (("", "client"), ("peer-", "peer")):
         flags.string(f"{prefix}cert-file", "", f"certificate of the {what} listeners")
         flags.string(f"{prefix}key-file", "", f"key of --{prefix}cert-file")
-        flags.string(f"{prefix}trusted-ca-file", "", f"authority of which every {what} must have a certificate")
-        flags.boolean(f"{prefix}client-cert-auth", False, "needs an authority; certificates then name users")
-    flags.string("peer-client-cert-file", "", "certificate to show to peers (default --peer-cert-file)")
+        flags.string(f"{prefix}trusted-ca-file", "", f"CA that must have signed every {what}'s certificate")
+        flags.boolean(f"{prefix}client-cert-auth", False, "authenticate users by certificate; needs a trusted CA")
+    flags.string("peer-client-cert-file", "", "client certificate for peer connections (default --peer-cert-file)")
     flags.string("peer-client-key-file", "", "key of --peer-client-cert-file")
     certificates.declare(flags)
     flags.boolean("allow-plaintext", False, "permit http:// on other than loopback addresses")
@@ -106,30 +106,30 @@ def flag_set() -> FlagSet:
         ("snapshot-count", 10_000, "applied entries between snapshots"),
         ("snapshot-catchup-entries", 5000, "entries kept behind a snapshot for members that lag a little"),
         ("max-request-bytes", 1_572_864, "largest request a client may send"),
-        ("max-txn-ops", 128, "most operations in one transaction"),
+        ("max-txn-ops", 128, "maximum operations in one transaction"),
     ):
         flags.integer(name, usual, what, 1)
     flags.integer("experimental-snapshot-catchup-entries", 0, "older name of --snapshot-catchup-entries", 0)
-    flags.integer("quota-backend-bytes", 0, "size at which writes are refused with NOSPACE (0: 2 GiB; -1: none)")
-    flags.string("patient-prefix", "", "changes of keys that begin so wait up to half a second, to share a sync")
+    flags.integer("quota-backend-bytes", 0, "size at which writes are rejected with NOSPACE (0: 2 GiB; -1: none)")
+    flags.string("patient-prefix", "", "updates under this key prefix wait up to 0.5 s to share an fsync")
     flags.choice("auto-compaction-mode", "periodic", ("periodic", "revision"), "unit of --auto-compaction-retention")
     flags.string("auto-compaction-retention", "0", "history to keep: hours or a duration, or revisions; 0 keeps all")
     flags.string("auth-token", "simple", "simple, or jwt,sign-method=…,priv-key=…,pub-key=…,ttl=…")
     flags.integer("auth-token-ttl", 300, "seconds that a simple token lives unused", 1)
-    flags.boolean("pre-vote", True, "ask whether an election could be won before holding it")
+    flags.boolean("pre-vote", True, "enable Raft's pre-vote phase before elections")
     flags.boolean(
-        "lease-reads", False, "a leader answers reads alone for most of an election timeout; on all or no members"
+        "lease-reads", False, "serve linearizable reads from a leader lease; set on all members or none"
     )
     flags.duration("grpc-keepalive-min-time", 5.0, "clients that ping more often are disconnected (0: 5 minutes)")
-    flags.duration("grpc-keepalive-interval", 7200.0, "silence after which a client is pinged")
-    flags.duration("grpc-keepalive-timeout", 20.0, "silence after such a ping that ends the connection")
-    flags.choice("log-level", "info", ("debug", "info", "warn", "error", "panic", "fatal"), "debug says more")
-    flags.boolean("enable-grpc-gateway", True, "answer JSON too, by POST below /v3 of the client URLs")
-    flags.choice("log-format", "text", ("text", "json", "console"), "how log lines look")
-    flags.duration("watch-progress-notify-interval", 600.0, "between progress notices of idle watches that want them")
-    flags.boolean("experimental-initial-corrupt-check", False, "compare with the other members after starting")
+    flags.duration("grpc-keepalive-interval", 7200.0, "idle time after which a client is pinged")
+    flags.duration("grpc-keepalive-timeout", 20.0, "time to wait after a ping before closing the connection")
+    flags.choice("log-level", "info", ("debug", "info", "warn", "error", "panic", "fatal"), "log level")
+    flags.boolean("enable-grpc-gateway", True, "serve the JSON gateway under /v3 on the client URLs")
+    flags.choice("log-format", "text", ("text", "json", "console"), "log format")
+    flags.duration("watch-progress-notify-interval", 600.0, "interval of watch progress notifications")
+    flags.boolean("experimental-initial-corrupt-check", False, "check for data corruption at startup")
     for prefix in ("", "experimental-"):
-        flags.duration(f"{prefix}corrupt-check-time", 0.0, "between the leader's comparisons of all members; 0: none")
+        flags.duration(f"{prefix}corrupt-check-time", 0.0, "interval of cluster corruption checks; 0 disables them")
     browsers.declare(flags)
     _declare_handshakes(flags)
     accepted_flags.declare(flags)
@@ -236,7 +236,7 @@ def initial_cluster(values: Values) -> dict[str, tuple[str, ...]]:
             raise FlagError(f"--initial-cluster: {pair!r} is not of the form name=https://host:port")
         address = str(_address("initial-cluster", url))
         if any(address in map(str.lower, urls) for urls in members.values()):
-            raise FlagError(f"--initial-cluster: {url} stands there twice")
+            raise FlagError(f"--initial-cluster: {url} is listed twice")
         members[member] = (*members.get(member, ()), url)
     if name not in members:
         raise FlagError(f"--initial-cluster: does not name this member, {name!r}; add {name}={own[0]} or set --name")
@@ -309,14 +309,14 @@ def _retention(values: Values) -> float:
 
 
 def _declare_handshakes(flags: FlagSet) -> None:
-    flags.choice("tls-min-version", "TLS1.2", ("TLS1.2", "TLS1.3"), "oldest version of TLS that is spoken")
-    flags.choice("tls-max-version", "", ("", "TLS1.2", "TLS1.3"), "newest version of TLS that is spoken")
-    about = "suites of TLS 1.2, by Go's names (default: ECDHE with AES-GCM or ChaCha20)"
+    flags.choice("tls-min-version", "TLS1.2", ("TLS1.2", "TLS1.3"), "minimum TLS version")
+    flags.choice("tls-max-version", "", ("", "TLS1.2", "TLS1.3"), "maximum TLS version")
+    about = "TLS 1.2 cipher suites, by Go's names (default: ECDHE with AES-GCM or ChaCha20)"
     flags.add(Flag("cipher-suites", (), about, "strings", parse_suites, repeated=True))
 
 
 def _handshakes(values: Values) -> TlsOptions:
-    """For both kinds of listeners."""
+    """Returns the TLS options of client and peer listeners. Raises FlagError."""
     least, most = values["tls-min-version"], values["tls-max-version"]
     if most and most < least:
         raise FlagError(f"--tls-max-version: min version ({least}) is greater than max version ({most})")

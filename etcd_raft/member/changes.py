@@ -1,6 +1,6 @@
 """Checks of membership changes before they are proposed, with etcd's error messages.
 
-`Roster.check` decides when a change is applied. The checks here use knowledge that is not replicated, such as which
+`MemberRoster.check` runs when a change is applied. These checks use knowledge that is not replicated, such as which
 members have started, and how much of the log a learner has.
 """
 
@@ -31,7 +31,7 @@ def to_etcd_error(problem: Exception) -> EtcdError:
 def check_add(members: Sequence[Member], is_learner: bool, answering: Collection[int]) -> None:
     """Rejects a new voter unless the started voters, and the reachable ones, would still form a quorum.
 
-    `answering` has the IDs of the reachable members, including this one.
+    `reachable` has the IDs of the reachable members, including this one.
     """
     if is_learner:
         return

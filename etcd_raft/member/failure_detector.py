@@ -9,9 +9,10 @@ from etcd_raft.raft.core import Raft
 from etcd_raft.raft.messages import NO_MEMBER
 from etcd_raft.raft.quorum import VoteResult, vote_result
 
-#: After so many ticks without a word from the leader, a follower looks whether the leader's host is still there.
+#: After this many ticks without a message from the leader, a follower probes the leader's host.
 LEADER_PROBE_TICKS = 2
-#: After so many ticks without a majority, a member counts as cut off. What only broke is connected by then.
+#: After this many ticks without a reachable quorum, a member counts as partitioned. A dropped connection has
+#: reconnected by then.
 PARTITION_TICKS = 3
 
 
@@ -49,7 +50,7 @@ class FailureDetector:
 
     @property
     def lost_leader(self) -> int:
-        """The leader, if its host is lost, so that nobody waits for an election time-out; otherwise NOBODY."""
+        """The leader's ID if its host is down, so that the election timeout can be skipped; otherwise NO_MEMBER."""
         raft = self._raft
         is_silent = raft.silence >= LEADER_PROBE_TICKS and raft.leader not in (NO_MEMBER, raft.id)
         return raft.leader if is_silent and self._reach.is_lost(raft.leader) else NO_MEMBER

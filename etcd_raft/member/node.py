@@ -1,7 +1,7 @@
-"""Runs one member in an event loop: implements `ports.Node`, which the gRPC services use, around `Replica`.
+"""Runs one member on an event loop: implements `ReplicatedLog` for the gRPC services, on top of `Replica`.
 
-One task processes the Readys in order, and has the log written by `logdisk`. Proposals that arrive meanwhile, also from
-other members, are collected and share the next append. Messages wait for the disk only if they must.
+One task processes each Ready in order, and `WalWriter` writes the log. Proposals that arrive meanwhile, also from other
+members, share the next append. Messages wait for the disk only if they must.
 """
 
 import asyncio
@@ -45,13 +45,13 @@ APPLIES = DurationHistogram(
 )
 SLOW_APPLIES = Counter("etcd_server_slow_apply_total", "Batches that took longer than 0.1 s to apply.")
 LEADERS = Counter("etcd_server_leader_changes_seen_total", "Leaders seen by this member.")
-FAILED_READS = Counter("etcd_server_read_indexes_failed_total", "Linearizable reads that were refused.")
+FAILED_READS = Counter("etcd_server_read_indexes_failed_total", "Linearizable reads that failed.")
 
 
 class Transport(Reachability, Protocol):
-    """Sends messages even if the event loop stands still next, without a guarantee that they arrive.
+    """Sends Raft messages on a best-effort basis, even if the event loop blocks right afterwards.
 
-    Failures are reported through `Node.peer_unreachable` and `snapshot_sent`.
+    Failures are reported through `RaftNode.peer_unreachable` and `snapshot_sent`.
     """
 
     def send(self, messages: Sequence[Message]) -> None: ...
@@ -174,11 +174,11 @@ class RaftNode:
         contact = self._contact
         contact.tick()
         if leader := contact.lost_leader:
-            log.info("the host of member %x, which leads, acknowledges nothing", leader)
+            log.info("the host of leader %x is unreachable", leader)
             self.peer_unreachable(leader)
         if contact.is_cut_off:
             if self.is_leader:
-                log.info("this member leads no more: it reaches no majority")
+                log.info("stepping down as leader: lost quorum")
             self._raw.lose_majority()
             self._proposals.fail(_cut_off)
             self._reads.fail(_cut_off)
@@ -194,10 +194,10 @@ class RaftNode:
             elif not self._campaigns_alone():
                 self._wake.clear()
                 await self._wake.wait()
-                self._has_unsent_answers = False  # they left meanwhile
+                self._has_unsent_answers = False  # sent meanwhile
 
     def _campaigns_alone(self) -> bool:
-        """Whether this is the only voter, so that it need not wait for an election time-out."""
+        """Starts an election at once if this follower is the only voter. Returns whether that produced a Ready."""
         is_alone = self._raw.configuration.voters == {self._replica.member_id}
         if self._raw.role is not Role.FOLLOWER or not is_alone:
             return False
@@ -210,7 +210,7 @@ class RaftNode:
             await self._persist_and_apply(ready)
         else:
             self._apply(ready)
-            await self._flush_responses()  # clients wait for the answers; news about the commit index can wait
+            await self._flush_responses()  # responses are more urgent than commit index updates
             self._send(ready.messages)
         self._send(ready.messages_after_persist)
         self._replica.finish(ready)
@@ -224,7 +224,7 @@ class RaftNode:
         replica = self._replica
         if self._disk.is_waited_for and replica.raw.commits_alone(ready):
             await self._flush_responses()
-            if self._disk.is_waited_for and replica.raw.commits_alone(ready):  # still, after others have had their turn
+            if self._disk.is_waited_for and replica.raw.commits_alone(ready):  # recheck after yielding
                 self._commit_alone(ready)
                 return
         if not replica.applies_first(ready):
@@ -245,9 +245,9 @@ class RaftNode:
             await self._disk.written(writing)
 
     def _commit_alone(self, ready: Ready) -> None:
-        """The short way of an only voter with a quick disk: it applies new entries while the disk writes them.
+        """The fast path of a sole voter with a fast disk: applies new entries while they are being written.
 
-        The event loop stands still meanwhile, so nobody sees the new state before it is durable.
+        The event loop is blocked meanwhile, so nobody sees the new state before it is durable.
         """
         answers: list[AppliedProposal] = []
 
@@ -314,7 +314,7 @@ class RaftNode:
                 self._leader_lost_at = self._clock.monotonic()
             if leader:
                 LEADERS.add()
-                log.info("member %x leads in term %d", leader, self._raw.term)
+                log.info("member %x is leader at term %d", leader, self._raw.term)
             self._known_leader = leader
         if self._replica.roster_version != self._roster_version:
             self._roster_changed()
@@ -337,7 +337,7 @@ class RaftNode:
 
     def _removed(self) -> StoppedError:
         self._failure = "the member has been permanently removed from the cluster"
-        return StoppedError("this member has been removed from the cluster; its data directory is of no more use")
+        return StoppedError("this member has been removed from the cluster; its data directory can no longer be used")
 
     # -- Proposals
 
@@ -397,8 +397,8 @@ class RaftNode:
     def _lost_entries(self, problem: LostEntriesError) -> None:
         self._failure = "the member has lost a part of its log"
         self._end = StoppedError(
-            f"this member has lost a part of what it promised to keep: {problem}; the disk lost it, or an old copy of "
-            "the data directory was put back. Remove the member with `etcdctl member remove` and add it anew with an "
+            f"this member has lost log entries that it acknowledged: {problem}; the disk lost them, or an old copy of "
+            "the data directory was put back. Remove the member with `etcdctl member remove` and add it again with an "
             "empty data directory"
         )
         self._end.__cause__ = problem
@@ -499,7 +499,7 @@ class RaftNode:
                 async with asyncio.timeout(1.0):
                     await self.transfer_leader(heir)
             except (EtcdError, TimeoutError):
-                log.info("no other member took over the lead; the cluster elects one")
+                log.info("leadership transfer failed; the cluster will elect a leader")
 
     def _heir(self) -> int:
         """The other voter with the most of the log; 0 if there is none, or if this member does not lead."""
@@ -548,7 +548,8 @@ class RaftNode:
         return self._replica.snapshot_bytes + self._replica.bytes_since_snapshot
 
     async def write_snapshot(self) -> None:
-        # A task of the node's own: if a client's were cancelled, the loop would write the log beside the thread.
+        # Run in the node's task group: if a client's task were cancelled, the event loop and the thread would write the
+        # WAL concurrently.
         writing = self._tasks.create_task(self._snapshotter.write(is_awaited=True), name="snapshot")
         if problem := await asyncio.shield(writing):
             raise unavailable(f"cannot write a snapshot: {problem}")

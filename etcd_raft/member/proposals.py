@@ -21,11 +21,11 @@ from etcd_raft.raft.messages import EntryKind, Role
 
 BATCH_BYTES = 8 << 20
 MAX_WAITING = 20_000
-#: So many patient requests wait no longer: each holds a seat in the apiserver, where thousands of nodes would queue.
+#: Deferral ends at this many requests: each holds a seat in the apiserver, where thousands of nodes would queue.
 MAX_DEFERRED = 8
 #: How long forwarded requests may wait for a leader. Later their clients were told that they have failed.
 FORWARDED_SECONDS = 1.0
-FAILED = Counter("etcd_server_proposals_failed_total", "Proposals that were refused or timed out.")
+FAILED = Counter("etcd_server_proposals_failed_total", "Proposals that were rejected or timed out.")
 
 
 class FutureWaiter:
@@ -69,7 +69,7 @@ class Proposals:
         self._forwarded: list[tuple[bytes, EntryKind]] = []
         self._forwarded_since = 0.0
         self._changes: list[tuple[int, Change, EntryKind]] = []
-        #: The last request sent to the leader without an answer yet; 0 if there is none.
+        #: The last request sent to the leader without a result yet; 0 if there is none.
         self._last_forwarded = 0
         #: The last request that the core took in each term, as long as somebody may wait for it.
         self._sent: dict[int, int] = {}
@@ -89,7 +89,7 @@ class Proposals:
     def begin(self, data: bytes, waiter: Waiter, is_patient: bool = False) -> None:
         """Queues a proposal, whose result goes to `waiter`. Raises EtcdError if too many are pending.
 
-        With `is_patient` it is deferred until a normal proposal arrives, enough have accumulated, or the next tick.
+        With `deferrable` it is deferred until a normal proposal arrives, enough have accumulated, or the next tick.
         """
         self._queue.append((self._admit(waiter, is_patient), data))
 

@@ -61,7 +61,10 @@ class LeaderLease:
 
 
 class ReadIndexBatcher:
-    """Batches linearizable reads into ReadIndex rounds. `ask` starts a round and returns whether there is a leader."""
+    """Batches linearizable reads into ReadIndex rounds.
+
+    `request_read_index` starts a round and returns whether there is a leader.
+    """
 
     def __init__(self, member_id: int, first_number: int, ask: Callable[[bytes], bool], lease: LeaderLease) -> None:
         self._lease = lease

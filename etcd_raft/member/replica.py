@@ -2,10 +2,10 @@
 
 Both the asyncio shell (`node`) and the simulator drive this class, so what is simulated is what runs:
 
-    ready = replica.begin()          what is owed; send ready.messages
+    ready = replica.begin()          the pending work; send ready.messages
     replica.prepare(ready.snapshot)  if there is one: reads it, blocks (another thread may run it)
     replica.persist(ready)           blocks on the disk (another thread may run it)
-    replica.apply(ready)             results for those who wait; see `applies_first` for the order of these two
+    replica.apply(ready)             results for those who wait; for the order, see `can_apply_before_persist`
     replica.finish(ready)            send ready.messages_after_persist before or after; they are due now
 
 Requests travel as `batches` says; member id and request number tell the proposer which result belongs to which request.
@@ -53,7 +53,7 @@ class Replica:
         self.snapshot_bytes = restart.snapshot.size if restart.snapshot is not None else 0
         self.bytes_since_snapshot = 0
         self._prepared: tuple[SnapshotFile, object] | None = None
-        #: The state before the last received snapshot. Who clears this waits until its memory and files are freed.
+        #: The state before the last received snapshot. Clearing this list blocks while its memory and files are freed.
         self.replaced: list[object] = []
         #: From the first to the last number of the requests since the start.
         self._proposed = range(0)
@@ -79,11 +79,11 @@ class Replica:
 
     @staticmethod
     def applies_first(ready: Ready) -> bool:
-        """Whether `apply` may run before or beside `persist`."""
+        """Returns whether `apply` may run before or concurrently with `persist`."""
         return ready.snapshot is None and all(entry.kind is not EntryKind.MEMBERSHIP for entry in ready.committed)
 
     def persist(self, ready: Ready, meanwhile: Callable[[], None] | None = None) -> None:
-        """Writes a Ready to the WAL if it must be synced. `meanwhile` is called while the disk writes."""
+        """Writes a Ready to the WAL if it must be synced. `during_write` is called while the disk writes."""
         if ready.must_sync:
             self.storage.persist(ready, meanwhile)
 

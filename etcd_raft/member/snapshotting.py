@@ -18,8 +18,8 @@ log = logging.getLogger(__name__)
 
 #: The pause after a snapshot that could not be written.
 RETRY_TICKS = 50
-#: While clients write, a snapshot rests after each slice, as PostgreSQL spreads its checkpoints: at full speed it takes
-#: a core and the disk from them. It still grows so many times as fast as the log, or the disk would fill.
+#: While clients write, a snapshot pauses after each slice, as PostgreSQL spreads its checkpoints: at full speed it
+#: would take a core and the disk. It still grows MIN_SPEED_FACTOR times as fast as the log, or the disk would fill.
 THROTTLE_SECONDS, LEAD = 0.1, 4
 
 
@@ -34,7 +34,7 @@ class SnapshotPolicy:
     log_bytes: int = 128 << 20
     #: After so many times `entries`, a snapshot is due for any size of the state.
     patience: int = 10
-    #: So much of a snapshot is written without a rest.
+    #: The bytes of a snapshot that are written without throttling.
     burst_bytes: int = 16 << 20
 
     def is_due(self, entries: int, log_bytes: int, last_size: int) -> bool:
@@ -63,7 +63,10 @@ class Snapshotter:
         return (is_due or replica.raw.wants_snapshot) and not self._turn.locked() and self._pause <= 0
 
     async def write(self, *, is_awaited: bool = False) -> str:
-        """Writes one snapshot. Returns why it could not: the old one stays valid, and the next try follows later."""
+        """Writes a snapshot.
+
+        Returns an empty string, or the error: the old snapshot then stays valid, and a retry follows.
+        """
         self._waiting += is_awaited
         async with self._turn:
             try:

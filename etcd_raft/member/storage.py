@@ -34,7 +34,7 @@ class RecoveredState(msgspec.Struct, frozen=True):
     snapshot: SnapshotFile | None
     hard_state: HardState
     entries: tuple[LogEntry, ...]
-    #: Up to this index, `WriteAheadLog.reread` has the data of the entries.
+    #: Entries up to this index are stubs without data; `WriteAheadLog.reread` loads it.
     bare: int = 0
 
     @property
@@ -102,7 +102,7 @@ class Storage:
     def open(self, bootstrap: Sequence[Member] = ()) -> RecoveredState:
         """Continues after a stop or a crash. Raises CorruptionError if acknowledged data are missing.
 
-        `bootstrap` is used only if the crash came before `create` had written the founders.
+        `bootstrap` is used only if the crash came before `create` had written the initial members.
         """
         self.snapshots = SnapshotStore(self._fs, self._snap_directory)
         files = self.snapshots.files()
@@ -121,7 +121,7 @@ class Storage:
         self.snapshots.drop_unmarked(self._marked)
         snapshot, problems = self.snapshots.newest_valid()
         for problem in problems:
-            logger.warning("passing over a damaged snapshot: %s", problem)
+            logger.warning("skipping a damaged snapshot: %s", problem)
         base = snapshot.header.meta.index if snapshot is not None else 0
         if base < newest:  # the newest file was damaged or not marked yet, so entries before it are needed
             self.wal.close()
@@ -159,7 +159,7 @@ class Storage:
     def persist(self, ready: Ready, meanwhile: Callable[[], None] | None = None) -> None:
         """Appends a Ready's entries, hard state and snapshot marker to the WAL, and syncs it.
 
-        The file of a received snapshot is already durable. `meanwhile` is called while the disk writes.
+        The file of a received snapshot is already durable. `during_write` is called while the disk writes.
         """
         marker = SnapshotMarker(ready.snapshot.index, ready.snapshot.term) if ready.snapshot is not None else None
         self.wal.append(ready.hard_state, ready.entries, marker, meanwhile)

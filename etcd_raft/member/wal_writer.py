@@ -80,18 +80,18 @@ class WalWriter:
         return self.pace.is_quick and not self.is_busy
 
     def persist_now(self, ready: Ready, meanwhile: Callable[[], None] | None = None) -> None:
-        """Writes on the event loop's thread; calls `meanwhile` while the disk writes. Raises StoppedError."""
+        """Writes on the event loop's thread; calls `during_write` while the disk writes. Raises StoppedError."""
         assert not self.is_busy
         with _failing():
             self._persist(ready, True, meanwhile)
 
     def begin(self, ready: Ready) -> Awaitable[None]:
-        """Writes on the other thread, which has started when this returns; await `written` on the result."""
+        """Starts a write on the worker thread. Pass the result to `wait_written`."""
         return self._submit(lambda: self._persist(ready, False))
 
     @staticmethod
     async def written(writing: Awaitable[None]) -> None:
-        """Waits for a write started by `begin`. Raises StoppedError if it failed."""
+        """Waits for a write started by `start_write`. Raises StoppedError if it failed."""
         with _failing():
             await writing
 
@@ -136,5 +136,5 @@ def _failing() -> Iterator[None]:
     except OSError as problem:
         raise StoppedError(
             "cannot write the log, and what reached the disk is unknown now: "
-            f"{problem.strerror or problem}; free or mend the disk, then start again"
+            f"{problem.strerror or problem}; free space or repair the disk, then restart"
         ) from None

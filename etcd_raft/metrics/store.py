@@ -17,7 +17,7 @@ def families(node: ReplicatedLog, store: StoreMachine, limits: StoreLimits) -> I
         ("etcd_mvcc_db_total_size_in_bytes", "Bytes of the newest snapshot and the log behind it.", on_disk),
         ("etcd_mvcc_db_total_size_in_use_in_bytes", "Bytes of all keys and their history.", space.size),
         ("etcd_debugging_mvcc_db_total_size_in_bytes", "Its name in older dashboards.", on_disk),
-        ("etcd_server_quota_backend_bytes", "Bytes beyond which the store refuses to grow.", quota),
+        ("etcd_server_quota_backend_bytes", "The storage quota in bytes.", quota),
         ("etcd_debugging_mvcc_keys_total", "Keys that exist.", len(space.live)),
         ("etcd_debugging_mvcc_current_revision", "The newest revision.", space.revision),
         ("etcd_debugging_mvcc_compact_revision", "The oldest revision that can be read.", space.compacted),

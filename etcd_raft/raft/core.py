@@ -51,13 +51,13 @@ class RaftConfig:
         assert self.election_ticks > 1
 
 
-#: Messages about state that must be durable first. Heartbeat answers belong to them while the term is not durable.
+#: Messages about state that must be durable first. Heartbeat responses count, too, while the term is not durable.
 _DEPENDENT = frozenset(
     {MessageType.APPEND_RESPONSE, MessageType.VOTE, MessageType.VOTE_RESPONSE, MessageType.PRE_VOTE_RESPONSE}
 )
 #: Forwarded client requests have no term.
 _TERMLESS = frozenset({MessageType.PROPOSE, MessageType.READ_INDEX})
-#: Ticks from one member's turn to the next: enough for an election, so that the next member need not stand, too.
+#: Ticks between the members' staggered campaigns: enough for one election, so that the next member need not campaign.
 _TURN_TICKS = 3
 
 
@@ -78,7 +78,7 @@ class Raft:
         self.progress: dict[int, Progress] = {}
         self.votes: dict[int, bool] = {}
         self.transferee = NO_MEMBER
-        #: In this term the leader has offered its place to a member, so earlier promises not to vote may be broken.
+        #: A leadership transfer was started in this term, so earlier promises not to vote may be broken.
         self.has_offered_lead = False
         #: Ticks since the last message of a leader, or since the start: promises from before the start are unknown.
         self.silence = 0
@@ -120,7 +120,7 @@ class Raft:
 
     def become_pre_candidate(self) -> None:
         assert self.role is not Role.LEADER, "a leader never campaigns"
-        # Asking is harmless: neither term nor vote changes, so a failed attempt disturbs nobody.
+        # A pre-vote changes neither term nor vote, so a failed one disturbs nobody.
         self.votes = {}
         self.leader = NO_MEMBER
         self.role = Role.PRE_CANDIDATE
@@ -194,8 +194,8 @@ class Raft:
             return
         if member == self.leader and self.role is Role.FOLLOWER and self.config.pre_vote:
             self.leader = NO_MEMBER
-            # All notice at once that its process has ended. Without turns, they would split the votes, which costs a
-            # whole time-out.
+            # All followers notice the leader's exit at once. Without staggering they would split the vote, which costs
+            # a whole election timeout.
             turn = sum(voter < self.id for voter in self.configuration.voters if voter != member)
             self.election_timeout = min(self.election_timeout, self.election_elapsed + 1 + _TURN_TICKS * turn)
 
@@ -252,7 +252,7 @@ class Raft:
 
     def _answer_stale(self, message: Message) -> None:
         if message.kind in (MessageType.APPEND, MessageType.HEARTBEAT):
-            # The answer's higher term makes the old leader step down. It might never learn of it otherwise: this member
+            # Our higher term makes the old leader step down. It might never learn of it otherwise: this member
             # may be behind and get no votes, and with PreVote and CheckQuorum no other starts an election.
             self.send(Message(MessageType.APPEND_RESPONSE, message.sender, self.id, self.term))
         elif message.kind is MessageType.PRE_VOTE:
@@ -327,7 +327,7 @@ HANDLERS: dict[Role, dict[MessageType, Handler]] = {
         **_FROM_LEADER,
         MessageType.TRANSFER_LEADER: following.forward_transfer,
         MessageType.TIMEOUT_NOW: following.handle_timeout_now,
-        # No READ_INDEX: the answer could not find its way back through a third member, so the requester repeats it.
+        # No READ_INDEX: the response cannot be routed back through a third member, so the requester retries.
         MessageType.READ_INDEX_RESPONSE: following.handle_read_response,
     },
     Role.PRE_CANDIDATE: {**_FROM_LEADER, MessageType.PRE_VOTE_RESPONSE: voting.handle_response},

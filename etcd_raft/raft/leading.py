@@ -49,7 +49,7 @@ def broadcast_if_due(raft: Raft) -> None:
 
 
 def broadcast_append(raft: Raft) -> None:
-    """Sends each follower its missing entries and the commit index; who only gets the index need not respond."""
+    """Sends each follower its missing entries and the commit index. A commit-only update needs no response."""
     log = raft.log
     for member in sorted(raft.progress):
         progress = raft.progress[member]
@@ -175,7 +175,7 @@ def report_snapshot(raft: Raft, to: int, arrived: bool) -> None:
     if not arrived:
         progress.pending_snapshot = 0
     progress.become_probe()
-    # Wait for the answer to the snapshot, or for the next heartbeat, before probing again.
+    # Wait for the response to the snapshot, or for the next heartbeat, before probing again.
     progress.probe_sent = True
 
 

@@ -89,7 +89,8 @@ class Message(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     reject_hint: int = 0
     context: bytes = b""
     snapshot: SnapshotMeta | None = None
-    #: APPEND: only the commit index, answered only if it does not fit; if lost, the next heartbeat replaces it.
+    #: APPEND: carries only the commit index, and gets a response only on a mismatch. If it is lost, the next heartbeat
+    #: replaces it.
     is_notice: bool = False
 
 
@@ -128,7 +129,7 @@ class Ready(msgspec.Struct, frozen=True):
     #: membership: then `must_sync` is set and the WAL comes first.
     committed: tuple[LogEntry, ...]
 
-    #: Reads to answer after these entries are applied.
+    #: Reads to serve after these entries are applied.
     read_states: tuple[ReadState, ...]
 
 

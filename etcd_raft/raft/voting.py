@@ -78,5 +78,5 @@ def handle_request(raft: "Raft", message: Message) -> None:
     if not is_pre_vote:
         raft.election_elapsed = 0
         raft.vote = message.sender
-    # The answer to a granted pre-vote carries the requested term, which this member has not entered.
+    # The response to a granted pre-vote carries the requested term, which this member has not entered.
     raft.send(Message(response, message.sender, raft.id, message.term))

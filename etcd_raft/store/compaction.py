@@ -33,7 +33,7 @@ class CompactionSchedule:
 
 
 class Retention:
-    """Decides up to which revision history can be removed; call `look` once per period."""
+    """Decides up to which revision history can be removed; call `observe` once per period."""
 
     def __init__(self, schedule: CompactionSchedule) -> None:
         self._schedule = schedule

@@ -42,7 +42,7 @@ async def hashed(store: StoreMachine, revision: int = 0) -> peer_pb2.HashReply:
 
 @dataclass
 class CorruptionChecker:
-    """Compares KV hashes between members. The leader does so every `_seconds`; 0 disables that."""
+    """Compares KV hashes between members. The leader does so every `_interval` seconds; 0 disables that."""
 
     _node: ReplicatedLog
     _store: StoreMachine
@@ -77,7 +77,7 @@ class CorruptionChecker:
             try:
                 await self._node.read_index()
                 for member in await self.differing():
-                    log.error("member %x holds other data than this one, the leader: raising the alarm", member.id)
+                    log.error("member %x has a different KV hash than the leader: raising the CORRUPT alarm", member.id)
                     await self._node.propose(requests.entry(requests.Alarm(member.id, CORRUPT, True)))
             except EtcdError as refusal:
-                log.warning("members were not compared: %s", refusal.message)
+                log.warning("corruption check failed: %s", refusal.message)

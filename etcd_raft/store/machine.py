@@ -33,7 +33,7 @@ _PRUNE_REVISIONS: Final = 500
 
 _PLAIN_PUT: Final = requests.PLAIN_PUT[0]
 _TXN: Final = requests.TXN[0]
-#: Requests that are refused when the cluster is known to be corrupt.
+#: Requests that are rejected when the cluster is known to be corrupt.
 _CHANGES: Final = frozenset(
     (rpc_pb2.PutRequest, rpc_pb2.DeleteRangeRequest, rpc_pb2.TxnRequest, rpc_pb2.CompactionRequest)
 ) | {requests.LeaseGrant, requests.LeaseRevoke}
@@ -90,7 +90,7 @@ class StoreMachine:
         return results
 
     def _plain(self, data: bytes) -> Reply | None:
-        """A shorter way for the two most common writes."""
+        """Applies a plain put or a compare-and-swap. Returns None if the request needs the general path."""
         if data[0] == _PLAIN_PUT:
             return transaction.put_plain(self.space, self.leases, data)
         if data[0] == _TXN and (reply := swap(self.space, self.leases, data)) is not None:
@@ -216,7 +216,7 @@ class StoreMachine:
 
     def _as_user(self, request: requests.AuthenticatedRequest, term: int, caller: Caller | None) -> Reply:
         caller = Caller(request.user, request.auth_revision)
-        # Who administers users may have changed them just before, through another member or with an older token.
+        # An administrator may have just changed users, through another member or with an older token.
         if self.accounts.is_enabled and request.request[:1] != requests.AUTH_CHANGE:
             self.accounts.check_caller(caller)
         return self._handle(request.request, term, caller)

@@ -61,7 +61,7 @@ class BumpRevision(msgspec.Struct, frozen=True, array_like=True):
     """A request to bump the revision to at least `revision` and compact all earlier history."""
 
     revision: int
-    #: How many are left out at least.
+    #: The minimum number of revisions to skip.
     gap: int = 0
 
 

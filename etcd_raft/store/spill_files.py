@@ -22,7 +22,7 @@ class SpillFiles:
     """Stores each chunk in an unnamed file, which is freed with the last reference to the chunk, or by a crash."""
 
     def __init__(self, folder: Path) -> None:
-        """`folder` must exist when the first chunk is added."""
+        """`directory` must exist when the first chunk is added."""
         self._folder = folder
         #: `add` may run on the thread that reads a snapshot.
         self._lock = threading.Lock()
@@ -38,13 +38,13 @@ class SpillFiles:
                 raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
             if shutil.disk_usage(self._folder).free < FREE_BYTES:
                 raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
-            # Where files have to be created with a name first, a start removes what ends in .tmp from this folder.
+            # If the file needs a temporary name, the .tmp suffix gets it removed at the next start.
             with tempfile.TemporaryFile(dir=self._folder, suffix=".tmp") as file:
                 file.write(data)
                 file.flush()
                 mapped = mmap.mmap(file.fileno(), len(data), access=mmap.ACCESS_READ)
         except OSError as problem:
-            log.warning("older values stay in memory, since %s takes no file: %s", self._folder, problem)
+            log.warning("cannot write a spill file in %s, keeping values in memory: %s", self._folder, problem)
             return data
         with self._lock:
             self._maps.add(mapped)

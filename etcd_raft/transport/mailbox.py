@@ -14,7 +14,7 @@ class Mailbox:
     """A size-limited queue of callbacks for another thread's event loop."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, most_bytes: int, failed: Callable[[Exception], None]) -> None:
-        """`failed` gets the error of any work; what waited behind that work is lost."""
+        """`on_error` gets the exception of a callback. The callbacks queued behind it are lost."""
         self.loop, self._most_bytes, self._failed = loop, most_bytes, failed
         self._lock = threading.Lock()
         self._emptied = threading.Condition(self._lock)
@@ -25,8 +25,9 @@ class Mailbox:
         return self._size < self._most_bytes
 
     def post(self, work: Callable[[], object], size: int = 0, waits: bool = False) -> None:
-        """Queues work for the other event loop. With `waits` it blocks until there is room; otherwise check
-        `has_room`.
+        """Queues a callback for the other event loop.
+
+        With `block` it waits for room; otherwise check `has_room` first.
         """
         with self._lock:
             while waits and not self.has_room():

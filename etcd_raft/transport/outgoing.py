@@ -48,7 +48,7 @@ SEND_FAILURES = Counter("etcd_network_peer_sent_failures_total", "Times that sen
 BEATS_FAILED = Counter("etcd_server_heartbeat_send_failures_total", "Times that a peer could not be sent to.")
 ROUND_TRIP = DurationHistogram(
     "etcd_network_peer_round_trip_time_seconds",
-    "From sending to a peer until it has said that it read it.",
+    "Round-trip time between peers.",
     ("To",),
     buckets=tuple(0.0001 * 2**n for n in range(16)),
 )
@@ -134,7 +134,7 @@ class PeerTransport:
         silence_seconds: float = 3.0,
         elsewhere: Callable[[], Sequence[str]] = tuple,
     ) -> None:
-        """`elsewhere` returns further hosts of members: one that is not found at its URLs is looked for there."""
+        """`fallback_hosts` returns additional hosts to try for a member that is unreachable at its URLs."""
         self.cluster_id = cluster_id
         self.member_id = member_id
         self.tls = tls
@@ -234,7 +234,10 @@ class PeerTransport:
 
 
 class _Peer:
-    """The node's thread may use `url`, `is_connected` and `is_peer_unreachable`, and nothing else."""
+    """The outgoing connection to one member.
+
+    The node's thread may use only `url`, `is_connected` and `is_host_down`.
+    """
 
     def __init__(self, transport: PeerTransport, member: int, urls: tuple[str, ...]) -> None:
         self.urls = urls
@@ -378,7 +381,7 @@ class _Peer:
                         self._complaints.clear()
                         log.info("connected to member %x at %s", self._member, url)
         except TimeoutError:
-            raise OSError(f"no answer for {self._transport.silence_seconds:g} seconds") from None
+            raise OSError(f"no response for {self._transport.silence_seconds:g} seconds") from None
         finally:
             self._requests, self._waits_since = None, math.inf
             if self._socket is not None:
@@ -398,7 +401,7 @@ class _Peer:
                 stream.reschedule(asyncio.get_running_loop().time())
                 return
             elif self._requests is not None and not self._requests.is_blocked:
-                self._post(self._requests)  # the peer must answer it
+                self._post(self._requests)  # forces a receipt
 
     # -- Snapshots
 
@@ -423,7 +426,7 @@ class _Peer:
             )
             parts = parts_of(first, self._transport.source.chunks(file))
             await call_peer(self.url, self._transport.tls, PEER, "InstallSnapshot", parts, SNAPSHOT_SECONDS)
-            log.info("member %x has taken a snapshot of %d bytes", self._member, file.size)
+            log.info("member %x has received a snapshot of %d bytes", self._member, file.size)
             self._pause = FIRST_PAUSE
             return True
         except RpcError as problem:

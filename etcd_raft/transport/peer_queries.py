@@ -31,7 +31,7 @@ async def call_peer(
 class PeerQueries:
     """The server and client of the PeerStore service.
 
-    Incoming calls are rejected until `hash_answer` and `lease_answer` are set.
+    Incoming calls are rejected until `hash_handler` and `lease_handler` are set.
     """
 
     def __init__(self, node: ReplicatedLog, tls: ClientTls | None) -> None:
@@ -40,7 +40,7 @@ class PeerQueries:
         self.hash_answer: Callable[[int], Awaitable[peer_pb2.HashReply]] | None = None
         self.lease_answer: Callable[[int], float] | None = None
 
-    # -- Answering
+    # -- Server
 
     async def hash_kv(self, request: peer_pb2.HashRequest, context: CallContext) -> peer_pb2.HashReply:
         """Returns this member's KV hash at a revision, once it has caught up."""
@@ -55,7 +55,7 @@ class PeerQueries:
             raise RpcError(Code.UNAVAILABLE, "etcdserver: not leader")
         return peer_pb2.LeaseReply(remaining=self.lease_answer(request.id))
 
-    # -- Asking
+    # -- Client
 
     async def hash_of(self, member: Member, revision: int) -> peer_pb2.HashReply:
         """Fetches another member's KV hash at a revision. Raises RpcError."""
@@ -71,5 +71,5 @@ class PeerQueries:
         try:
             reply = await call_peer(url, self._tls, PEER_STORE, "LeaseRemaining", request, LEASE_SECONDS)
         except RpcError as problem:
-            raise unavailable(f"request timed out: the leader was asked in vain: {problem.message}") from None
+            raise unavailable(f"request timed out: the request to the leader failed: {problem.message}") from None
         return float(reply.remaining)

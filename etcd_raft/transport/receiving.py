@@ -30,7 +30,7 @@ def _decoded(encoded: Iterable[bytes]) -> list[Message]:
     try:
         return [wire.decode(data) for data in encoded]
     except ValueError as problem:
-        raise RpcError(Code.INVALID_ARGUMENT, f"a message does not decode: {problem}") from None
+        raise RpcError(Code.INVALID_ARGUMENT, f"cannot decode message: {problem}") from None
 
 
 def decode_envelope(data: bytes) -> DecodedEnvelope:
@@ -60,12 +60,12 @@ class PeerHandler:
         if receiver != node.member_id:
             raise RpcError(
                 Code.FAILED_PRECONDITION,
-                f"member ID mismatch: {receiver:x} is looked for at the address of {node.member_id:x}",
+                f"member ID mismatch: {receiver:x} was dialed at the address of {node.member_id:x}",
             )
 
     def _check_sender(self, sender: int, messages: list[Message]) -> None:
         if not sender or 0 in [message.sender for message in messages]:
-            raise RpcError(Code.INVALID_ARGUMENT, "a message does not say who sent it")
+            raise RpcError(Code.INVALID_ARGUMENT, "message has no sender")
         if self._node.is_removed_member(sender):
             raise RpcError(Code.FAILED_PRECONDITION, REMOVED)
 

@@ -1,4 +1,7 @@
-"""Converts a snapshot to a stream of messages: mypyc translates `outgoing.py`, and knows no such generators."""
+"""Converts a snapshot to a stream of messages.
+
+Separate from `outgoing.py`, since mypyc cannot compile async generators.
+"""
 
 import asyncio
 from collections.abc import AsyncIterator, Iterator

@@ -1,14 +1,14 @@
-"""Moves the connections between members to a second thread, with an event loop of its own.
+"""Moves the peer connections to a second thread with its own event loop.
 
-That thread owns the peers' port and each `_Peer`: sockets, TLS and its certificates, HTTP/2, outboxes, encoding and
-decoding, and the metrics of sending. The main thread owns the node, `PeerHandler` and `PeerQueries`, and makes the
-rare single calls (`ask`). Workers read and write snapshot files. What one thread passes to the other is never changed,
-and goes through a `Mailbox`; beside that, the node only reads single values of a `_Peer`, which says which. Modules of
-HTTP/2 and tasks share nothing but constants, `lru_cache`s and a set, each of whose operations is atomic.
+That thread owns the peer port and each `_Peer`: sockets, TLS and its certificates, HTTP/2, outboxes, encoding, decoding
+and the send metrics. The main thread owns the node, `PeerHandler` and `PeerQueries`, and makes the rare unary calls
+(`call_peer`). Worker threads read and write snapshot files. Data passed between the threads is never modified and goes
+through a `Mailbox`; otherwise the node only reads the attributes that `_Peer` lists. The HTTP/2 and task modules share
+only constants, `lru_cache`s and a set whose operations are atomic.
 
-If the main thread is behind, the other one stands still, and TCP holds the peers back. The main thread never waits: it
-drops messages, as it does for a slow peer. Heartbeats, receipts and responses all begin in the main thread, so a member
-whose node hangs is silent.
+If the main thread falls behind, the peer thread blocks and TCP applies backpressure. The main thread never waits: it
+drops messages, as for a slow peer. Heartbeats, receipts and responses all originate in the main thread, so a member
+whose node hangs goes silent.
 """
 
 import asyncio
@@ -44,7 +44,7 @@ class PeerThread:
         self._has_failed = False
 
     def start(self, host: GrpcServer, services: Sequence[RpcService]) -> None:
-        """Takes over the transport, which has no peer yet, and the port of `host`, whose clients connect again."""
+        """Takes over the transport, which has no peer yet, and the port of `server`, whose clients reconnect."""
         main = asyncio.get_running_loop()
         to_node, to_peers = Mailbox(main, INBOX_BYTES, self._end), Mailbox(new_loop(), OUTBOX_BYTES, self._end)
         heir = host.heir([RpcService(one.descriptor, _Relay(one, to_node, to_peers)) for one in services])
@@ -75,7 +75,7 @@ class PeerThread:
             with asyncio.Runner(loop_factory=lambda: loop) as runner:
                 runner.run(self._serve(host))
         except BaseException:  # whatever it is, the member must not go on without its peers
-            log.exception("the thread for connections between members has failed")
+            log.exception("the peer transport thread failed")
             self._has_failed = True
         main.call_soon_threadsafe(self._ended.set)
 

@@ -83,7 +83,7 @@ class DiskFileSystem:
     """Implements `FileSystem` on the real disk."""
 
     def __init__(self, syncs: bool = True) -> None:
-        """Without `syncs`, what was written survives a crash of the process, but not one of the machine."""
+        """Without `fsync`, what was written survives a crash of the process, but not one of the machine."""
         self._syncs = syncs
         self._closer = ThreadPoolExecutor(1, thread_name_prefix="remove")
 

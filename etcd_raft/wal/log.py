@@ -21,8 +21,8 @@ from etcd_raft.wal.records import RECOVERY, CorruptionError, Identity, SnapshotM
 from etcd_raft.wal.watermark import Watermark
 
 SEGMENT_BYTES = 16 << 20
-#: Zeros are written so many bytes ahead of the frames. A segment has its room on the disk from the start, but the file
-#: system's journal notes which blocks have been written, and an fdatasync waits for that note: only one in many has to.
+#: Zeros are written this far ahead of the frames. A segment is preallocated, but the first write to a block needs a
+#: filesystem journal commit, which fdatasync waits for. This way only one sync in many does.
 AHEAD_BYTES = 512 << 10
 #: A start reads so much at once. A whole segment would get new memory from the kernel, which takes longer than reading.
 READ_BYTES = 512 << 10
@@ -50,7 +50,7 @@ class _Segment(NamedTuple):
 
 
 class _Replay:
-    """Computes the state from the records in file order, with at most `most` bytes of committed entries."""
+    """Computes the state from the records in file order, with at most `max_bytes` of committed entries."""
 
     def __init__(self, most: int) -> None:
         self._most = most
@@ -164,7 +164,7 @@ class WriteAheadLog:
         for segment in log._segments[first:]:
             cut = log._replay_segment(segment, replay, is_last=segment is log._segments[-1])
         if replay.identity is None:
-            raise CorruptionError(f"{log._segments[0].path}: offset 0: the segment does not say whose log it is")
+            raise CorruptionError(f"{log._segments[0].path}: offset 0: the segment has no identity record")
         if watermark is not None and (durable := watermark.read()) >= log._sequence:
             raise CorruptionError(
                 f"{log._segments[-1].path}: offset {log._offset}: the write-ahead log is corrupt: it ends at frame "
@@ -217,7 +217,7 @@ class WriteAheadLog:
         segments.sort(key=lambda s: s.number)
         for before, after in itertools.pairwise(segments):
             if after.number != before.number + 1:
-                raise CorruptionError(f"{after.path}: segment {before.number + 1} in front of it is missing")
+                raise CorruptionError(f"{after.path}: segment {before.number + 1} before it is missing")
         return segments
 
     def _replay_segment(self, segment: _Segment, replay: _Replay, is_last: bool) -> int:
@@ -227,7 +227,7 @@ class WriteAheadLog:
             expected = frame.sequence if replay.identity is None else self._sequence
             if frame.sequence != expected:
                 raise CorruptionError(
-                    f"{segment.path}: offset {offset}: frame {frame.sequence} stands where {expected} belongs"
+                    f"{segment.path}: offset {offset}: found frame {frame.sequence}, expected {expected}"
                 )
             try:
                 for record in records.decode_records(frame.payload):
@@ -239,7 +239,7 @@ class WriteAheadLog:
         data = self._fs.read_at(segment.path, offset, max(0, self._fs.size(segment.path) - offset))
         if is_first_frame and not data.startswith(records.MAGIC_BYTES):
             raise CorruptionError(
-                f"{segment.path}: this is no log of etcd_raft, perhaps one of etcd itself; give another --data-dir and "
+                f"{segment.path}: not an etcd_raft WAL, perhaps one of etcd itself; give another --data-dir and "
                 "carry the data over with etcdctl make-mirror"
             )
         rest = data.rstrip(b"\0") if data != bytes(len(data)) else b""  # to strip megabytes is slow
@@ -276,7 +276,7 @@ class WriteAheadLog:
     ) -> None:
         """Writes one frame and makes it durable. After an OSError the log accepts nothing more.
 
-        `meanwhile` is called once the disk has begun to write.
+        `during_write` is called once the disk has begun to write.
         """
         if self.failed:
             raise OSError("the write-ahead log has failed before")

@@ -144,7 +144,7 @@ def decode_records(payload: bytes) -> Iterator[Record]:
                 _, index, term, entry_kind, length = _ENTRY.unpack_from(payload, offset)
                 offset += _ENTRY.size
                 if offset + length > size:
-                    raise ValueError("an entry is cut short")
+                    raise ValueError("an entry is truncated")
                 yield LogEntry(index, term, payload[offset : offset + length], _KINDS[entry_kind])
                 offset += length
             elif kind == RecordType.HARD_STATE:

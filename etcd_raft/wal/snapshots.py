@@ -142,7 +142,7 @@ class SnapshotStore:
         while True:
             head = self._fs.read_at(file.path, offset, _CHUNK.size)
             if len(head) < _CHUNK.size:
-                raise CorruptionError(f"{file.path}: offset {offset}: the file is cut short")
+                raise CorruptionError(f"{file.path}: offset {offset}: the file is truncated")
             length, crc = _CHUNK.unpack(head)
             if length == 0:
                 if crc != running:
@@ -171,8 +171,11 @@ class SnapshotStore:
         return None, problems
 
     def purge(self, marked: Collection[tuple[int, int]], sent: Container[int]) -> int:
-        """Keeps the `KEEP` newest files whose (index, term) is in `marked`, newer ones, which will be marked soon, and
-        those whose index is being `sent`. Returns the index of the oldest of these `KEEP` (0 if fewer exist).
+        """Deletes old snapshot files.
+
+        Keeps the newest `RETAINED_SNAPSHOTS` files whose (index, term) is in `marked`, newer files, which will be
+        marked soon, and those whose index is `in_transfer`. Returns the index of the oldest of these marked files, or 0
+        if there are fewer.
         """
         files = self.files()
         counted = [file for file in files if file[:2] in marked]

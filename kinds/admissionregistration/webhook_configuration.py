@@ -10,7 +10,7 @@ from kinds.parts.formats import Rule
 from kinds.parts.table_cells import AGE, NAME
 from kinds.parts.webhooks import client, review_versions
 
-#: Names that end so belong to objects in files, which the apiserver reads at its start.
+#: Names with this suffix are reserved for static manifests, which the apiserver loads at startup.
 STATIC_MANIFEST_SUFFIX = ".static.k8s.io"
 RESERVED = (
     f'names ending with "{STATIC_MANIFEST_SUFFIX}" are reserved for static manifest-based configurations '
@@ -58,7 +58,7 @@ PARTS: Mapping[str, Rule] = {
     "ValidatingWebhook": _hook,
     "WebhookClientConfig": client,
 }
-#: Policies and their bindings have these, too, with other parts.
+#: Also used by policies and their bindings, which replace `parts`.
 COMMON = Rules(
     parts=PARTS, create=validate_unreserved_name, create_on_update=False, meta_on_update=True, core_finalizers=False
 )

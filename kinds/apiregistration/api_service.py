@@ -21,7 +21,7 @@ def validate(obj: Obj) -> Errors:
     group, version = spec.get("group") or "", spec.get("version") or ""
     for field in ("generateName", "name"):
         name, wanted = (obj.get("metadata") or {}).get(field) or "", f"{version}.{group}"
-        if name not in ("", wanted) and not names.path_segment(name):  # the rules for metadata refuse other names
+        if name not in ("", wanted) and not names.path_segment(name):  # metadata validation rejects other names
             detail = f'must be `spec.version+"."+spec.group`: {quote(wanted)}'
             yield invalid(Path("metadata", field), name, detail)
     if not group and version != "v1":
@@ -51,7 +51,7 @@ API_SERVICE = Kind(
     rules=Rules(name=names.path_segment, create=validate, meta_on_update=True, core_finalizers=False),
     columns=(
         NAME,
-        "Service|string||0|The service that answers for this API.",
+        "Service|string||0|The Service that serves this API.",
         "Available|string||0|Whether this service is available.",
         AGE,
     ),

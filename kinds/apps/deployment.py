@@ -32,7 +32,7 @@ DEPLOYMENT = Kind(
     advice=api_warnings.named_template,
     columns=(
         NAME,
-        "Ready|string||0|How many pods are ready, of how many.",
+        "Ready|string||0|Ready pods out of desired replicas.",
         "Up-to-date|string||0|DeploymentStatus.updatedReplicas|status.updatedReplicas=0",
         "Available|string||0|DeploymentStatus.availableReplicas|status.availableReplicas=0",
         AGE,
@@ -42,7 +42,7 @@ DEPLOYMENT = Kind(
     row=table_cells.ready,
     first_status={},
     generation=("spec",),
-    # It copies its annotations to its ReplicaSets.
+    # Annotations also bump the generation, because they are copied to the ReplicaSets.
     also_counts=lambda obj: obj["metadata"].get("annotations") or None,
     kept_by_status=("labels",),
 )

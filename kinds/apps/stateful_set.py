@@ -22,7 +22,7 @@ def default(obj: Obj) -> None:
     spec = obj["spec"]
     defaults.template(spec)
     for claim in spec.get("volumeClaimTemplates", ()):
-        # Claims in a StatefulSet are whole objects, so they also get a type and a status.
+        # volumeClaimTemplates are complete PVC objects, so they also get a type and a status.
         claim["apiVersion"] = "v1"
         claim["kind"] = "PersistentVolumeClaim"
         claim["metadata"] = claim.get("metadata") or {}
@@ -94,7 +94,7 @@ STATEFUL_SET = Kind(
         create_on_update=False,
     ),
     advice=warnings,
-    columns=(NAME, "Ready|string||0|How many pods are ready, of how many.", AGE, *table_cells.TEMPLATE),
+    columns=(NAME, "Ready|string||0|Ready pods out of desired replicas.", AGE, *table_cells.TEMPLATE),
     row=table_cells.ready,
     first_status={"replicas": 0, "availableReplicas": 0},
     generation=("spec",),

@@ -1,6 +1,6 @@
 """Cron schedules: five fields or a descriptor (`@daily`, `@every 1h30m`), and when they are due next.
 
-Used by validation and the CronJob controller. Errors have the words of the parser that upstream uses.
+Used by validation and the CronJob controller. Error messages match upstream's parser.
 """
 
 import re
@@ -85,7 +85,7 @@ class Schedule(Struct, frozen=True):
 
 
 def _settled(moment: datetime, zone: tzinfo) -> datetime:
-    """The moment as the zone's clock shows it, since midnight may not exist on a day when clocks change."""
+    """Returns a valid local time in `zone`; midnight may not exist on the day of a DST change."""
     return moment.astimezone(UTC).astimezone(zone)
 
 
@@ -122,7 +122,10 @@ def _range(text: str, low: int, high: int, names: dict[str, int]) -> _Field:
     first, dash, last = span.partition("-")
     star, width = first in {"*", "?"}, _number(step, {}) if slash else 1
     start = low if star else _number(first, names)
-    end = _number(last, names) if dash and not star else high if star or slash else start
+    if dash and not star:
+        end = _number(last, names)
+    else:
+        end = high if star or slash else start
     if not low <= start <= end <= high or not width:
         raise ValueError(f"must be a range within {low}-{high}: {text}")
     return _Field(frozenset(range(start, end + 1, width)), star and width == 1)

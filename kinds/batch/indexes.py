@@ -30,7 +30,7 @@ def members(text: str) -> set[int]:
 
 
 def first_shared(one: str, other: str, completions: int) -> int | None:
-    """The first index that two lists have in common. Parts that cannot be read are passed over."""
+    """Returns the first index that two lists have in common. Invalid intervals are skipped."""
     mine, theirs = (_readable(text, completions) for text in (one, other))
     while mine and theirs:
         (first, last), (start, end) = mine[-1], theirs[-1]
@@ -41,7 +41,7 @@ def first_shared(one: str, other: str, completions: int) -> int | None:
 
 
 def _readable(text: str, completions: int) -> list[tuple[int, int]]:
-    """The intervals, the last one first."""
+    """Returns the valid intervals in reverse order."""
     found = []
     for part in reversed(text.split(",")) if text else ():
         with suppress(ValueError):

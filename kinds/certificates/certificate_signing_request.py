@@ -56,7 +56,7 @@ def approval_update(request: Obj, old: Obj, now: str) -> None:
 
 
 def _date_conditions(request: Obj, old: Obj, now: str) -> None:
-    """A condition that has no time has changed now, unless it was stored before."""
+    """Fills in missing condition timestamps. An unchanged condition keeps its stored lastTransitionTime."""
     known = {
         (one.get("type"), one.get("status")): one.get("lastTransitionTime") for one in reversed(_conditions_of(old))
     }

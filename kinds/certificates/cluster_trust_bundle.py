@@ -29,7 +29,7 @@ def validate_update(new: Obj, old: Obj) -> Errors:
 
 
 def _names(obj: Obj) -> Errors:
-    """The signer's name, and the bundle's, which begins with it."""
+    """Validates the signer name, and the bundle name, which must be prefixed with it."""
     meta, signer = obj.get("metadata") or {}, (obj.get("spec") or {}).get("signerName") or ""
     for field in ("generateName", "name"):
         given = meta.get(field) or ""

@@ -99,7 +99,7 @@ def validate_status(new: Obj, old: Obj) -> Errors:
 
 
 def _issued(status: Obj, spec: Obj) -> Errors:
-    """The chain begins with a certificate for the requested key, and the times are those of this certificate."""
+    """Validates that the leaf certificate is for the requested key and that the status times match it."""
     from cryptography import x509
 
     text = (status.get("certificateChain") or "").encode()

@@ -29,7 +29,7 @@ _NEW_NAMES = {
     "reportingComponent": "reportingController",
 }
 _OLD_NAMES = {new: old for old, new in _NEW_NAMES.items()}
-#: what never changes, by the names in `v1`; upstream names a changed reason twice
+#: Immutable fields, by their `v1` names; upstream reports a changed reason twice.
 _FROZEN = (
     "involvedObject", "reason", "message", "source", "firstTimestamp", "lastTimestamp", "count", "reason", "type",
     "eventTime", "action", "related", "reportingController", "reportingInstance",

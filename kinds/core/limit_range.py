@@ -8,7 +8,7 @@ from kinds.parts.resource_validation import container_resource_name, may_overcom
 
 LIMIT_TYPES = frozenset({"Pod", "Container", "PersistentVolumeClaim"})
 ONE = Quantity.parse("1")
-#: The first amount must not be greater than the second; errors name the third, and show the fourth.
+#: (lower field, upper field, field in the error's path, field whose value the error shows)
 _ORDER = (
     ("min", "max", "min", "min"),
     ("min", "defaultRequest", "defaultRequest", "defaultRequest"),

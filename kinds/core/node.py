@@ -145,7 +145,7 @@ def _only(part: object, *keys: str) -> Obj:
 
 
 def _network_view(node: Obj) -> Obj:
-    """What other nodes need of a Node. Another program may have stored any status or taints."""
+    """Returns the fields of a Node that other nodes need. Tolerates a malformed stored status or taints."""
     meta = _only(node["metadata"], "name", "creationTimestamp", "labels")
     spec, status = _only(node.get("spec"), "podCIDR", "podCIDRs", "taints"), _only(node.get("status"), "addresses")
     taints = spec["taints"] if isinstance(spec.get("taints"), list) else ()

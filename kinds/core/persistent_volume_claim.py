@@ -24,7 +24,7 @@ def normalize_data_sources(claim: Obj, old: Obj | None = None) -> None:
     """Keeps a claim's `dataSource` and `dataSourceRef` equal; sources other than claims and snapshots are only in the
     latter.
 
-    An invalid `dataSource` is dropped, unless the stored claim has a source: then it stays, and validation refuses it.
+    An invalid `dataSource` is dropped, unless the stored claim has a source: then it stays, and validation rejects it.
     """
     spec = claim.setdefault("spec", {})
     before = (old or {}).get("spec") or {}

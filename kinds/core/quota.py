@@ -26,9 +26,9 @@ _POD_NAMES = frozenset(
 )
 DEVICE_CLAIMS = ("resource.k8s.io", "resourceclaims")
 _CLASS_DEVICES = ".deviceclass.resource.k8s.io/devices"
-#: The extended resource that stands for the devices of a class, before its name.
+#: Prefix of the implicit extended resource of a DeviceClass.
 _OF_CLASS = "requests.deviceclass.resource.kubernetes.io/"
-#: So many devices a request for all of them may get.
+#: The most devices that a request with allocationMode All can get.
 MAX_DEVICES = 32
 _CLASS_CLAIMS = ".storageclass.storage.k8s.io/persistentvolumeclaims"
 _CLASS_STORAGE = ".storageclass.storage.k8s.io/requests.storage"
@@ -51,7 +51,7 @@ EMPTY_CONTEXT = ResourceClaimContext()
 
 def usage(group: str, plural: str, obj: Obj, now: float, around: ResourceClaimContext = EMPTY_CONTEXT) -> ResourceList:
     """Returns an object's quota usage. Terminated pods count only towards `count/pods`; ResourceClaims
-    need `around`.
+    need `context`.
     """
     used: ResourceList = {f"count/{plural}.{group}" if group else f"count/{plural}": ONE}
     if (group, plural) == ("", "pods"):
@@ -155,7 +155,7 @@ def _of_claim(claim: Obj) -> ResourceList:
 
 
 def _of_device_claim(claim: Obj, now: float, around: ResourceClaimContext) -> ResourceList:
-    """The devices by class, and by the extended resources that stand for it. Alternatives count as the largest one."""
+    """Counts devices per DeviceClass and per extended resource. For `firstAvailable`, the largest subrequest counts."""
     used: ResourceList = {}
     resources = {one["metadata"]["name"]: one["spec"].get("extendedResourceName") for one in around.classes}
     for request in ((claim.get("spec") or {}).get("devices") or {}).get("requests") or ():
@@ -173,9 +173,9 @@ def _of_device_claim(claim: Obj, now: float, around: ResourceClaimContext) -> Re
 
 
 def _of_its_pod(claim: Obj, now: float, around: ResourceClaimContext) -> ResourceList:
-    """The usage of the pod for whose extended resources the scheduler has made the claim: it counts them already.
+    """Returns the usage of the pod that owns an extended resource claim, so that its devices are not counted twice.
 
-    Nobody saves quota with a claim that only looks like one: the pod names the claim, or had no such claim before.
+    A forged claim gets no discount: it must be the one in the pod's status, or else the pod's oldest.
     """
     owner = owner_pod(claim)
     pod = around.pod(owner["name"]) if owner else None

@@ -103,8 +103,8 @@ RESOURCE_QUOTA = Kind(
     advice=warnings,
     columns=(
         NAME,
-        "Request|string||0|What is used of the amounts that may be requested.",
-        "Limit|string||0|What is used of the amounts that limits may sum up to.",
+        "Request|string||0|Used and hard quota for resource requests.",
+        "Limit|string||0|Used and hard quota for resource limits.",
         AGE,
     ),
     row=row,

@@ -14,7 +14,7 @@ from kinds.parts.metadata import object_meta
 
 
 def _below(value: Any, schema: Schema, path: Path) -> Iterator[tuple[Any, Schema | None, Path]]:
-    """The fields or items of a value that have parts, each with its schema and place."""
+    """Yields the nested values, each with its schema and path."""
     if isinstance(value, dict):
         for name, item in value.items():
             if isinstance(item, (dict, list)):

@@ -37,7 +37,7 @@ class _Walk:
     def value(
         self, value: Any, schema: Schema | None, place: LinkedPath, resource: bool = False, free: bool = False
     ) -> Any:
-        """`free`: the value is an item of a list that keeps unknown fields, so it keeps them, too."""
+        """Returns a pruned copy. Items of a list inherit `preserve_unknown` from it."""
         kind = type(value)
         if kind is not dict and kind is not list:
             return _number(value, place) if kind is float or kind is int else value
@@ -105,7 +105,7 @@ class _Walk:
 
 
 def _number(value: float, place: LinkedPath) -> float:
-    """Numbers have 64 bits: larger integers lose precision, and infinite values are refused.
+    """Numbers have 64 bits: larger integers lose precision, and infinite values are rejected.
 
     2.0 becomes 2, since clients decode it to an integer.
     """

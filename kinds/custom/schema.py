@@ -59,7 +59,7 @@ class Schema:
         self.has_resources: bool = self.embedded or any(one.has_resources for one in below)
         #: Whether a node below it has a default.
         self.fills: bool = any(one.has_default or one.fills for one in below)
-        #: Every value of this Python type is valid, as most fields say nothing more; None if there is no such type.
+        #: Fast path for unconstrained fields: the Python type of which every value is valid, or None.
         self.plain = _PLAIN.get(kind) if raw.keys() <= {"type", "description", "default"} else None
 
     def _limits(self, raw: Obj) -> None:

@@ -28,7 +28,7 @@ from apimachinery.fields import (
 from apimachinery.formats import fits
 from kinds.custom.schema import Schema
 
-#: In place of the old state of a value that has none.
+#: Sentinel: the value has no old counterpart.
 ABSENT: Final = object()
 _JSON_TYPES = {bool: "boolean", str: "string", int: "integer", float: "number", list: "array", dict: "object"}
 _NUMERIC_FORMATS = {"integer": "int64", "number": "float64"}
@@ -38,9 +38,9 @@ _FLOAT32 = 3.4028234663852886e38
 
 
 def validate(value: Any, schema: Schema, before: Any = ABSENT, below: str = "") -> list[FieldError]:
-    """All errors in `value`; with `before`, unchanged parts are ignored (ratcheting).
+    """Returns all errors in `value`; with `old`, unchanged parts are ignored (ratcheting).
 
-    `below` is the path of the field that `schema` describes, if it is not the whole object.
+    `base_path` is the path of the field that `schema` describes, if it is not the whole object.
     """
     found = Validator(below).check(value, schema, "", before)
     return list({(one.kind, str(one)): one for one in found}.values())
@@ -59,7 +59,7 @@ class Validator:
         return self._base.child(relative) if relative else self._base
 
     def _composite(self, text: str) -> FieldError:
-        """Errors about alternatives name no field of the object."""
+        """Returns an allOf, anyOf, oneOf or not error; these have no field path of their own."""
         return FieldError(ErrorKind.INVALID, str(self._base or _NOWHERE), "", text)
 
     def check(self, value: Any, schema: Schema, path: str, before: Any) -> list[FieldError]:
@@ -95,7 +95,7 @@ class Validator:
         return type_invalid(self._path(path), actual, f"{path} in body must be of type {wanted}: {quote(actual)}")
 
     def _type(self, value: Any, schema: Schema, path: str, found: list[FieldError]) -> None:
-        """For a value whose type is none of the schema's."""
+        """Reports a JSON type that the schema does not list, unless it is compatible."""
         actual, types, wanted = _JSON_TYPES[type(value)], schema.types, schema.format
         is_whole = actual == "number" and value.is_integer()
         if (is_whole and "integer" in types) or (actual == "integer" and "number" in types):
@@ -178,7 +178,7 @@ class Validator:
     # -- Alternatives
 
     def _alternatives(self, value: Any, schema: Schema, path: str, found: list[FieldError]) -> None:
-        """Without the old value: an unchanged field would fit every alternative."""
+        """Checks allOf, anyOf, oneOf and not without ratcheting: an unchanged field would match every alternative."""
         if schema.any_of:
             self._one(value, schema.any_of, path, found, several=True)
         if schema.one_of:
@@ -195,7 +195,7 @@ class Validator:
     def _one(
         self, value: Any, options: tuple[Schema, ...], path: str, found: list[FieldError], *, several: bool
     ) -> None:
-        """`several`: more than one may fit."""
+        """Checks oneOf, or with `any_of` anyOf."""
         verdicts = [self.check(value, one, path, ABSENT) for one in options]
         good = [one for one in verdicts if not one]
         if len(good) == 1 or (good and several):
@@ -264,7 +264,7 @@ def _number_text(value: float) -> str:
 
 
 def _mismatch(pattern: str, text: str) -> str:
-    """ "" if the text matches, otherwise the pattern as messages show it."""
+    """Returns "" if the text matches, otherwise the pattern for the error message."""
     from apimachinery.cel import regex
     from apimachinery.cel.errors import CelError
 

@@ -57,15 +57,15 @@ class CustomVersion:
         scale = subresources.get("scale")
         self.scale = ScalePaths(scale) if scale is not None else None
         self.keep_unknown = keep_unknown
-        #: All versions of the definition by name, including this one.
+        #: All versions of the CRD by name, including this one.
         self.versions: Mapping[str, CustomVersion] = {self.name: self}
         #: Their resources, whether they are served or not.
         self.resources: tuple[ResourceInfo, ...] = ()
-        #: The definition is being deleted: no new objects are allowed.
+        #: The CRD is being deleted: no new objects are allowed.
         self.terminating = False
         #: Converts objects of other versions to this one, all in one call; None if only the version's name changes.
         self.convert: Convert | None = None
-        #: The schema as written in the definition; read anew at each call, since it is large and rarely needed.
+        #: The schema as written in the CRD; read anew at each call, since it is large and rarely needed.
         self.raw_schema = load
 
     # -- The schema
@@ -85,10 +85,10 @@ class CustomVersion:
         """The type of the whole object, for server-side apply."""
         return types.root(f"{self.group}.{self.name}.{self.kind}", self.schema)
 
-    # -- Objects on their way in and out
+    # -- Pruning, defaulting and conversion
 
     def prune(self, obj: Obj, findings: DecodeReport | None = None) -> Obj:
-        """A copy without unknown fields, which are added to `findings`. Raises DecodeError; see `pruned`."""
+        """Returns a copy without unknown fields, whose paths go to the decode report. Raises DecodeError."""
         if self.keep_unknown:
             return obj
         return pruned(obj, self.schema, findings, root=True)
@@ -166,7 +166,7 @@ class CustomVersion:
         return self._with_rules(obj, old, found)
 
     def _with_rules(self, obj: Obj, old: Any, found: list[FieldError]) -> Errors:
-        """Adds repeated items, unless the old object had some, too; then what the rules in CEL say."""
+        """Adds errors for duplicate list items, unless the old object had some too, and then those of the CEL rules."""
         schema = self.schema
         repeated = [*lists.check(obj, schema, Path())]
         if repeated and not any(lists.check(old, schema, Path())):

@@ -26,7 +26,7 @@ def built_in(kind: str) -> dict[str, Obj]:
 
 
 def _fixed(obj: Obj) -> Errors:
-    """The server restores the specs of mandatory objects, so a change would not last; the exempt level's shares may."""
+    """Rejects changes to a mandatory object's spec, which the server would revert; only `spec.exempt` may change."""
     if name(obj) in MANDATORY:
         spec, wanted = obj.get("spec") or {}, built_in(obj["kind"])[name(obj)]["spec"]
         if {**spec, "exempt": None} != {**wanted, "exempt": None}:

@@ -107,7 +107,7 @@ INGRESS_CLASS = Kind(
     columns=(
         MARKED_NAME,
         "Controller|string||0|The controller which handles this class.|spec.controller",
-        "Parameters|string||0|The object with further parameters.",
+        "Parameters|string||0|The object with additional parameters.",
         AGE,
     ),
     row=class_row,

@@ -9,7 +9,7 @@ from kinds.parts.resource_validation import requirements
 from kinds.parts.table_cells import AGE, NAME
 from kinds.podspec import placement
 
-#: Two tolerations that only differ in their time are the same.
+#: Tolerations that differ only in tolerationSeconds are duplicates.
 _TOLERATED = ("key", "operator", "value", "effect")
 
 

@@ -1,30 +1,30 @@
-"""Rules of fields that are data, in the words of upstream's validation tags: `required`, `minimum=0`, `format=...`.
+"""Declarative field validation, in the syntax of upstream's validation tags: `required`, `minimum=0`, `format=...`.
 
-`rules.json` has what k8s.io/api publishes; `make kubernetes` writes it. `field_rules.txt` beside this file has, in the
-same words, what upstream still checks by hand; a field's line there counts instead of the published one. A text in
-quotes after a word replaces its message. What no word says is a function, of the kind or of a type within it.
+`rules.json` has the tags that k8s.io/api publishes; `make kubernetes` writes it. `field_rules.txt` uses the same tags
+for what upstream still validates by hand; a field's line there overrides the published one. A quoted string after a tag
+replaces its message. Rules that no tag can express are functions, of the kind or of a nested type.
 
-| word | the value |
+| tag | the value |
 |---|---|
 | `required`, `optional` | must be there; may be absent, and then no other rule counts |
 | `empty` | may even be empty, and then no other rule counts |
 | `immutable`, `update=NoModify` | must not change; must not change to another value |
-| `monotonic` | must not fall |
-| `final` | must not change, and of a changed one nothing else is said |
+| `monotonic` | must not decrease |
+| `final` | must not change; if it does, no other error is reported |
 | `format=NAME`, `enum=A,B` | has a form of `formats.py`; is one of these, or of those in `enums.json` |
 | `minimum=`, `maximum=`, `maxItems=`, `maxBytes=` | has these bounds |
 | `unique=KEY,...` | has no item twice, by these fields |
-| `unique=.KEY`, `unique=.KEY?` | the same, but errors name the item's field; it may lack in many items |
+| `unique=.KEY`, `unique=.KEY?` | the same, but errors name the item's field; with `?`, several items may omit it |
 | `alone` | has no other items if one is `*` |
-| `eachVal:WORD` | each item or value follows this rule |
-| `eachKey:WORD` | the same for each key; errors name the whole, as they do for the items of a list |
+| `eachVal:TAG` | each item or value follows this rule |
+| `eachKey:TAG` | the same for each key; errors name the whole, as they do for the items of a list |
 | `opaque` | has only these rules, none for its type |
 
-Lines with `if(a&!b&c=x,y&d>e):WORD` add rules that depend on a struct's other fields: here `a` is set, `b` is not, `c`
+Lines with `if(a&!b&c=x,y&d>e):TAG` add rules that depend on a struct's other fields: here `a` is set, `b` is not, `c`
 is `x` or `y` (or a list with one of these; after `c=x,` it may also be absent), `d` is greater than `e`, a field or a
 number. The field `.` is the struct itself, `a.b` one of a struct in it. They are applied last, in their order.
 
-| word after `if` | the field |
+| tag after `if` | the field |
 |---|---|
 | `required`, `forbidden` | must be set; must not be set |
 | `invalid` | is wrong |
@@ -72,7 +72,7 @@ Check = Callable[[Any, Any, Path], list[FieldError]]
 Parts = Mapping[str, Rule]
 #: What errors of lines with `if` may show instead of a field.
 _SHOWN: Mapping[str, Any] = {"null": None, "omitted": OMITTED, "empty": "", "[]": []}
-#: In place of the stored value of a new object.
+#: Sentinel for the old value on create.
 NEW: Final = object()
 _API = "io.k8s.api."
 _WORD = re.compile(r'([a-zA-Z:]+)(?:=([^\s"]+))?(?: ("(?:\\.|[^"\\])*"))?')
@@ -80,7 +80,7 @@ _IF = re.compile(rf"if\(([^)]*)\):{_WORD.pattern}")
 
 
 class _NullPath(Path):
-    """Saves the time for paths that nobody reads."""
+    """A path that builds no children, for the fast pass whose errors are discarded."""
 
     __slots__ = ()
 
@@ -107,8 +107,9 @@ class TypeValidator:
     """
 
     def __init__(self, node: SchemaNode | str | None, parts: Parts | None = None, *, repeats: bool = False) -> None:
-        """`node`: such as `core.v1.Container`, or the type itself. With `repeats`, valid values are remembered, so
-        `parts` must depend on nothing else.
+        """`node` is a type or its name, such as `core.v1.Container`.
+
+        With `cache_valid`, valid values are cached, so `parts` must depend on nothing else.
         """
         self._node = node
         self._parts = parts or {}
@@ -119,7 +120,7 @@ class TypeValidator:
         valid = self._valid if old is NEW else None
         if self._check is None or (valid and valid.get(text := content(value))):
             return []
-        # Most values are valid: the places of errors are only worked out if there are any.
+        # Most values are valid, so field paths are built only in a second pass if there are errors.
         if self._check(value, old, NULL_PATH):
             return self._check(value, old, path)
         if valid and text:
@@ -134,7 +135,7 @@ class TypeValidator:
 
 @cache
 def _lines() -> tuple[dict[str, dict[str, str]], dict[str, list[tuple[str, str]]]]:
-    """Type -> field -> its words; type -> fields with what `if` says of them."""
+    """Returns two maps: type -> field -> tags, and type -> (field, `if` rule) pairs."""
     words: dict[str, dict[str, str]] = orjson.loads(definitions.data("rules.json"))["rules"]
     conditional: dict[str, list[tuple[str, str]]] = {}
     present: list[str] = []
@@ -310,7 +311,7 @@ def _rule(word: str, argument: str, detail: str, field: str) -> Rule:
             return lambda value, path: [invalid(path, value, detail)] if "*" in value and len(value) > 1 else []
         case "unique":
             return _unique(argument)
-    raise ValueError(f"{field}: no rule is called {word}")
+    raise ValueError(f"{field}: unknown validation tag {word}")
 
 
 def _unique(argument: str) -> Rule:

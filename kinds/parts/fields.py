@@ -57,7 +57,7 @@ def differences(old: Any, new: Any) -> str:
 
 
 def _leaves(path: str, value: Any) -> Iterator[tuple[str, Any]]:
-    """The values without others inside, by their paths."""
+    """Yields the leaf values with their paths."""
     if isinstance(value, dict) and value:
         for name, one in value.items():
             yield from _leaves(f"{path}.{name}", one)

@@ -35,6 +35,7 @@ _IDENTIFIER = re.compile("[A-Za-z_][A-Za-z0-9_]*")
 
 
 def _text(judge: Callable[[Any], Sequence[str]]) -> Rule:
+    """Wraps a function that returns error messages as a field validator."""
     return lambda value, path: [invalid(path, value, text) for text in judge(value)]
 
 
@@ -125,7 +126,7 @@ def _webhook_name(name: str, path: Path) -> Errors:
 
 
 def _parameters(table: Mapping[str, str], path: Path) -> Errors:
-    """What a class gives to its driver."""
+    """Validates the driver parameters of a class: at most 512 entries and 256 KiB."""
     if len(table) > 512:
         return [too_long(path, "", 512)]
     found = [invalid(path, key, "field can not be empty.") for key in table if not key]

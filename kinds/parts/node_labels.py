@@ -5,7 +5,8 @@ from typing import Any
 from apimachinery import Obj, names
 from apimachinery.fields import Path, Warnings
 
-#: Old label -> its successor, and since when it counts. Even a selector that must not change may replace the old label.
+#: Deprecated label -> (successor, minor version of the deprecation). Even an immutable selector may switch to the
+#: successor.
 _RENAMED = {
     "beta.kubernetes.io/arch": ("kubernetes.io/arch", 14),
     "beta.kubernetes.io/os": ("kubernetes.io/os", 14),

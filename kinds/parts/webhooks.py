@@ -29,7 +29,7 @@ def review_versions(listed: list[str], path: Path) -> Errors:
 
 def webhook_url(url: str, path: Path) -> Errors:
     try:
-        parts = urls.parts(url, may_be_relative=True)  # then the missing scheme is the complaint
+        parts = urls.parts(url, may_be_relative=True)  # a missing scheme is reported below
     except ValueError as error:
         yield required(path, f"url must be a valid URL: {error}{_FORM}")
         return

@@ -27,7 +27,7 @@ DEPRECATED_VOLUMES = {
 }
 
 PLACES = {"storageos": "storageOS"}
-#: Which fields may name what a volume's files are made from.
+#: Volume source -> the fields that may hold the name of the referenced object.
 _SOURCES = {
     "configMap": ("name",),
     "secret": ("secretName", "name"),
@@ -69,7 +69,7 @@ _FIELDS_WITH_WARNINGS = frozenset(
     }
 )  # fmt: skip
 
-#: A definition of a port is compared with so many others of the same port.
+#: Each port is compared with at most this many others of the same number and protocol.
 _COMPARED = 20
 #: Only the first files of a volume are compared, each with all before it.
 _COMPARED_FILES = 200
@@ -219,7 +219,7 @@ def _profiles(annotations: Obj, spec: Obj, containers: list[tuple[Obj, Path]], p
 
 
 def _variables(variables: Sequence[Obj], path: Path) -> Warnings:
-    """A repeated name is only fine if its new value uses the old one."""
+    """Warns about duplicate environment variables, unless the later value refers to the earlier one."""
     seen: set[str] = set()
     is_unique = len(set(map(itemgetter("name"), variables))) == len(variables)
     for index, one in enumerate(() if is_unique else variables):
@@ -239,7 +239,7 @@ def _ports(containers: list[tuple[Obj, Path]]) -> list[str]:
 
 
 def _unclear(listed: list[tuple[Obj, Path]]) -> Iterator[str]:
-    #: Definitions of the same port, at most _COMPARED of each.
+    #: Definitions of the same port, at most _MAX_COMPARED_PORTS of each.
     known: dict[tuple[int, str], list[tuple[Obj, Path]]] = {}
     for port, place in listed:
         if port.get("hostIP") and not port.get("hostPort"):

@@ -167,7 +167,7 @@ def _handler(holder: Obj, kinds: tuple[str, ...], grace: int | None, path: Path)
 
 
 def _lifecycle_and_probes(container: Obj, around: PodValidationContext, path: Path) -> Errors:
-    """What only regular containers and sidecars may have."""
+    """Validates lifecycle hooks and probes, which only regular containers and sidecars may have."""
     yield from _lifecycle(container.get("lifecycle") or {}, around.grace, around.system, path.child("lifecycle"))
     for field in _PROBES:
         if container.get(field) is not None:
@@ -185,7 +185,7 @@ def _probe(wanted: Obj, field: str, place: Path) -> Errors:
 
 
 def _lifecycle(wanted: Obj, grace: int | None, system: str | None, place: Path) -> Errors:
-    """`system` is the pod's `spec.os.name`, on which the allowed stop signals depend."""
+    """Validates lifecycle hooks and the stop signal, whose allowed values depend on `spec.os.name`."""
     for field in ("postStart", "preStop"):
         if wanted.get(field) is not None:
             kinds = ("exec", "httpGet", "tcpSocket", "sleep")

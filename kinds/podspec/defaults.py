@@ -28,7 +28,7 @@ _PLAIN_STRINGS = frozenset({"iscsiInterface", "pool", "user", "keyring", "storag
 
 
 def template(holder: Obj) -> None:
-    """Defaults for the pod template in `holder`, a workload's spec."""
+    """Sets the defaults of the pod template in a workload's spec."""
     pod = holder.setdefault("template", {})
     pod.setdefault("metadata", {})
     wanted = pod.setdefault("spec", {})

@@ -43,8 +43,10 @@ def container_resource(reference: Obj, path: Path, *, in_volume: bool) -> Errors
         yield required(path.child("resource"))
     elif resource not in CONTAINER_RESOURCES and not resource.startswith(("limits.hugepages-", "requests.hugepages-")):
         yield not_supported(path.child("resource"), resource, CONTAINER_RESOURCES)
-    elif reference.get("divisor", "0") not in ("0", *(known := ("1m", "1") if resource.endswith(".cpu") else _SIZES)):
-        yield invalid(path.child("divisor"), reference["divisor"], f"must be one of {', '.join(known)}")
+    else:
+        divisors = ("1m", "1") if resource.endswith(".cpu") else _SIZES
+        if reference.get("divisor", "0") not in ("0", *divisors):
+            yield invalid(path.child("divisor"), reference["divisor"], f"must be one of {', '.join(divisors)}")
 
 
 PROPAGATIONS = ("Bidirectional", "HostToContainer", "None")

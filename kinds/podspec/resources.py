@@ -44,7 +44,7 @@ def aggregate_containers(
 ) -> dict[str, Number]:
     """Returns the peak resource needs of a pod's containers.
 
-    `running` has the regular containers; `steps` the init containers in order, and whether each is a sidecar.
+    `regular` has the regular containers; `init` the init containers in order, and whether each is a sidecar.
     """
     total: dict[str, Number] = {}
     for part in running:
@@ -127,8 +127,8 @@ def _status_reader(pod: Mapping[str, Any], field: str) -> Callable[[Obj], Resour
 
 
 def _held(pod: Mapping[str, Any], wanted: ResourceList, held: ResourceList, allocated: ResourceList) -> ResourceList:
-    """For each resource, the largest of wanted, held and allocated; a resize that the node can never grant does not
-    count.
+    """Returns the maximum of desired, actual and allocated resources; the desired ones of an infeasible resize are
+    ignored.
     """
     is_infeasible = condition(dict(pod), "PodResizePending").get("reason") == "Infeasible"
     result = dict(held if is_infeasible else wanted)

@@ -69,7 +69,7 @@ def spec_cache_key(spec: Obj, options: PodValidationOptions) -> bytes:
     The key is the spec's JSON, with a fixed name for the service account token volume that admission adds.
     """
     text = content(spec)
-    if options.pod_name or _ANY_TOKEN_VOLUME in text:  # the fixed name must not make two names one
+    if options.pod_name or _ANY_TOKEN_VOLUME in text:  # the placeholder must not collide with a real name
         return b""
     added = [name for one in spec.get("volumes") or () if _TOKEN_VOLUME.fullmatch(name := one.get("name") or "")]
     return text.replace(content(added[0]), _ANY_TOKEN_VOLUME) if added else text
@@ -84,7 +84,7 @@ def pod_spec(spec: Obj, path: Path, options: PodValidationOptions = TEMPLATE) ->
     if _valid.get(key):
         return []
     if any(_pod_spec(orjson.loads(text), NULL_PATH, options)):
-        return _pod_spec(spec, path, options)  # errors must have their places, and quote the original names
+        return _pod_spec(spec, path, options)  # again, for real field paths and volume names
     _valid.keep(key, True)
     return []
 

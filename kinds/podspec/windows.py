@@ -13,7 +13,7 @@ _USER = re.compile(r'[^\x00-\x1f\x7f"/\\:;|=,+*?<>@\[\]]+')
 _LABEL = r"[a-zA-Z0-9](?:[a-zA-Z0-9-]{0,61}[a-zA-Z0-9])?"
 _DOMAIN = re.compile(rf"{_LABEL}(?:\.{_LABEL})*")
 _NOT_HERE = "cannot be set for a windows pod"
-#: Linux fields of pods and containers, in upstream's order; some fields of pods are beside the securityContext.
+#: Linux fields of pods and containers, in upstream's order; some fields of pods are outside the securityContext.
 _BESIDE_CONTEXT = frozenset(("hostUsers", "hostPID", "hostIPC", "shareProcessNamespace"))
 _MEANS_NOTHING_EMPTY = frozenset(("hostPID", "hostIPC", "sysctls"))
 _LINUX_POD_FIELDS = (

@@ -12,8 +12,8 @@ TEMPLATE = SPEC.child("template")
 def template(spec: Obj, kind: str, broken: str | None = "invalid label selector") -> Errors:
     """Validates a workload's pod template, whose labels must match the selector.
 
-    `kind` appears in upstream's message about an empty selector. `broken` is the message for an invalid selector; with
-    None, there is no such error and the template is validated anyway.
+    `kind` appears in upstream's message about an empty selector. `selector_error` is the message for an invalid
+    selector; with None, there is no such error and the template is validated anyway.
     """
     wanted, pod = spec.get("selector"), spec.get("template") or {}
     table = (pod.get("metadata") or {}).get("labels") or {}

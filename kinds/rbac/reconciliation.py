@@ -13,7 +13,7 @@ AUTOUPDATE = "rbac.authorization.kubernetes.io/autoupdate"
 def merged(present: Obj, wanted: Obj, is_exact: bool = False) -> Obj | None:
     """Returns the stored role or binding with missing parts added; None if nothing changes or autoupdate is off.
 
-    With `is_exact`, permissions or subjects that `wanted` lacks are removed.
+    With `remove_extra`, permissions or subjects that `desired` lacks are removed.
     """
     metadata = present["metadata"]
     notes = {key: metadata.get(key) or {} for key in ("labels", "annotations")}

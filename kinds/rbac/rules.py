@@ -104,8 +104,8 @@ def path_covers(pattern: str, path: str) -> bool:
 
 
 def missing(held: Sequence[AccessRule], wanted: Iterable[AccessRule]) -> list[AccessRule]:
-    """Returns the permissions in `wanted` that `held` does not cover; verbs on one resource are merged
-    into one rule.
+    """Returns the permissions in `requested` that `held` does not cover; verbs on one resource are merged into one
+    rule.
     """
     atoms = [atom for rule in wanted for atom in rule.atoms()]
     uncovered = [atom for atom in atoms if not any(rule.covers(atom) for rule in held)]

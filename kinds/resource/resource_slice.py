@@ -43,7 +43,7 @@ def _spec(spec: Obj, path: Path) -> Errors:
 
 
 def _where(spec: Obj, path: Path) -> Errors:
-    """A slice must say in exactly one way from which nodes its devices can be used."""
+    """Validates that exactly one node selection field is set, and that a nodeSelector has one term."""
     detail = f"exactly one of {', '.join(f'`{field}`' for field in _NODE_SELECTION_FIELDS)} is required"
     yield from _places(spec, path, _NODE_SELECTION_FIELDS, "must be either unset or set to a non-empty string", detail)
     terms = (spec.get("nodeSelector") or {}).get("nodeSelectorTerms") or []
@@ -53,7 +53,7 @@ def _where(spec: Obj, path: Path) -> Errors:
 
 
 def _places(holder: Obj, path: Path, fields: Sequence[str], empty: str, detail: str) -> Errors:
-    """One of the fields that choose nodes must be set: `detail` says so, and `empty` what an empty text lacks."""
+    """Validates that exactly one of `fields` is set, else reports `detail`. `empty_message` is for an empty string."""
     given = [f"`{field}`" for field in fields if holder.get(field) not in (None, "", False)]
     for field in fields:
         value, place = holder.get(field), path.child(field)

@@ -13,7 +13,7 @@ from apimachinery.cel.libraries.quantities import QUANTITY_TYPE, parse_quantity,
 from apimachinery.cel.types import ObjectTypes
 from apimachinery.cel.values import TypedObject
 
-#: What it costs to compile one character, in the measure of evaluations.
+#: The CEL cost charged for compiling one character.
 COMPILING_COST = 25
 #: The most characters of all compiled expressions that are kept. Each becomes about 140 bytes.
 MAX_CACHED_CHARACTERS = 512 * 1024
@@ -44,7 +44,7 @@ def _environment() -> Environment:
 
 
 class _Domains(dict[str, Any]):
-    """Attributes or capacities by domain. Of an unknown domain a device has none, which is no error."""
+    """Attributes or capacities by domain. An unknown domain gives an empty map, not an error."""
 
     def get(self, domain: str, default: object = None) -> Any:
         return super().get(domain, {})
@@ -58,7 +58,7 @@ def selects(
     allows_several: bool,
     budget: Budget | None = None,
 ) -> bool:
-    """Returns whether a CEL selector matches a device; `allows_several` is its allowMultipleAllocations.
+    """Returns whether a CEL selector matches a device; `allow_multiple` is its allowMultipleAllocations.
 
     Raises CelError, also for an attribute that the device lacks, and `OutOfBudgetError`.
     """

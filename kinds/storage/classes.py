@@ -10,8 +10,9 @@ from kinds.parts.fields import same
 from kinds.parts.table_cells import AGE, MARKED_NAME, NAME, Cells, marked_name
 
 #: The annotations that make a StorageClass the default.
-DEFAULT_CLASS_ANNOTATIONS = tuple(
-    f"{it}/is-default-class" for it in ("storageclass.kubernetes.io", "storageclass.beta.kubernetes.io")
+DEFAULT_CLASS_ANNOTATIONS = (
+    "storageclass.kubernetes.io/is-default-class",
+    "storageclass.beta.kubernetes.io/is-default-class",
 )
 
 

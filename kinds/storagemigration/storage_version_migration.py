@@ -46,7 +46,7 @@ STORAGE_VERSION_MIGRATION = Kind(
     columns=(
         "Name|string||0|ObjectMeta.name|metadata.name",
         "Resource|string||0|The resource whose objects are rewritten.",
-        "Status|string||0|How far the migration is.",
+        "Status|string||0|The status of the migration.",
     ),
     row=row,
 )

@@ -29,39 +29,39 @@ from kubeclient.contracts.routes import APR1, ClientCertValidation, ProxyListene
 
 CONFIG, CODE = "haproxy.cfg", "routes.lua"
 DEFAULT, NO_ANSWER = "default.pem", "503.http"
-#: An empty folder: the workers see no other files.
+#: The workers' empty chroot directory.
 ROOT = "root"
 MIN_SLOTS = 4
 MAX_THREADS = 4
-#: An old worker serves its open connections, such as web sockets, until its files have been replaced more often than
-#: this. Otherwise each reload could leave one for as long as somebody is connected.
+#: An old worker keeps serving open connections, such as WebSockets, for this many reloads. Otherwise each reload could
+#: leave a worker behind for as long as a client stays connected.
 MAX_RELOADS = 20
-#: Connections to one port. Two ports leave room for those that this process has with itself.
+#: The connection limit per port. With two busy ports, capacity remains for HAProxy's connections to itself.
 MAX_CLIENTS = 6000
-#: So many sections that no route needs any more stay for the last requests of old workers.
+#: This many unused backend sections are kept for the last requests of old workers.
 MAX_UNUSED = 100
 
-#: TLS 1.2 suites without CBC. Applications may also use those without forward secrecy, as old devices do.
+#: TLS 1.2 suites without CBC. Backends may also use suites without forward secrecy, as old devices do.
 CIPHERS = "ECDHE+AESGCM:ECDHE+CHACHA20"
 BACKEND_CIPHERS = f"{CIPHERS}:DHE+AESGCM:RSA+AESGCM"
-#: Answers with these codes can be replaced by another attempt.
+#: The status codes on which HAProxy can retry.
 RETRIED = {401, 403, 404, 408, 425, 500, 501, 502, 503, 504}
-#: Few applications have WebSockets over HTTP/2, which browsers use towards us.
+#: Few backends support WebSockets over HTTP/2, which browsers use towards the proxy.
 _EITHER = " alpn h2,http/1.1 ws h1"
 _OPTIONS = {"h2c": " proto h2", "https": " ssl verify none" + _EITHER}
 
-#: What HAProxy's command line takes as it is. In paths, `;` would begin another command.
+#: The characters that are safe in a Runtime API command. A `;` in a path would start another command.
 _SAFE_COMMAND = re.compile(r"[\w ./:*~-]+", re.ASCII)
 
-#: Each place for a server of a backend: `ADDRESS:PORT`, or "" if nobody is there.
+#: The server slots of a backend: `ADDRESS:PORT`, or "" for an empty slot.
 Slots = tuple[str, ...]
-#: The endpoints of a backend as `ADDRESS:PORT`.
+#: Returns the endpoints of a backend as `ADDRESS:PORT`.
 Targets = Callable[[RouteBackend], Sequence[str]]
 
 _UNAVAILABLE = (
     "HTTP/1.1 503 Service Unavailable\r\nContent-Type: text/plain\r\nContent-Length: 14\r\n\r\n503: no answer"
 )
-#: Its parts in `haproxy.txt`, in which each follows a line `[NAME]`.
+#: The templates in `haproxy.txt`, each of which follows a line `[NAME]`.
 _PARTS = {
     name: Template(part)
     for name, part in re.findall(
@@ -77,11 +77,11 @@ class HaproxySetup:
     """
 
     folder: str
-    #: Those of the host.
+    #: The host's CPU count.
     cores: int = 1
     user: str = ""
     group: str = ""
-    #: Ports that other programs use; their listeners are left out.
+    #: Ports that other processes use; their listeners are skipped.
     taken: frozenset[int] = frozenset()
     #: Whether clients come by IPv6, too.
     v6: bool = False
@@ -100,12 +100,13 @@ class HaproxySetup:
 
 @dataclass(frozen=True, slots=True)
 class HaproxyConfig:
-    """A complete HAProxy configuration. `texts` maps file names to contents; changing them needs a reload. Servers can
-    change at runtime.
+    """A complete HAProxy configuration.
+
+    `files` maps file names to contents; changing them needs a reload. Servers can change at runtime.
     """
 
     texts: Mapping[str, str] = field(default_factory=dict)
-    #: By the name of the backend section, as `ways`.
+    #: Keyed by backend section name, like `backends`.
     servers: Mapping[str, Slots] = field(default_factory=dict)
     ways: Mapping[str, BackendSection] = field(default_factory=dict)
     place: HaproxySetup = HaproxySetup("")
@@ -202,7 +203,7 @@ def _http(
     listeners = [one for one in made.ports[port].values() if one.protocol == "http" and one.clients == check]
     values = {"table": made.twins[port], "again": made.twins[port], "unless": "", "scheme": "http", "end": END}
     terminator = values["terminator"] = client_checks(made.ports[port])[check]
-    if is_shared(made.ports[port]):  # who asks for another host than with TLS may be misdirected, which Lua finds out
+    if is_shared(made.ports[port]):  # a Host header that differs from the SNI may be misdirected; Lua checks that
         values |= {"again": "none", "unless": " || !{ req.hdr(host),strcmp(sess.sni) eq 0 }"}
     if listeners[0].tls:
         bind += f"{_tls(listeners, f'{terminator}-{port}', texts, place.folder)} alpn h2,http/1.1"
@@ -212,8 +213,10 @@ def _http(
 
 
 def _tls(listeners: Sequence[ProxyListener], name: str, texts: dict[str, str], folder: str) -> str:
-    """The options of a port with these certificates. They are in a list with one host in each line, since lines have a
-    limit. The first line is for hosts that have no certificate. All `listeners` verify clients in the same way.
+    """Returns the TLS `bind` options of a port, and adds its certificates and crt-list to `contents`.
+
+    The crt-list has one host per line, since line length is limited. Its first line is for hosts without a certificate.
+    All `listeners` verify clients in the same way.
     """
     lines: list[str] = []
     rest = [f"{folder}/{DEFAULT}"]
@@ -278,7 +281,7 @@ def assign_slots(before: Slots, targets: Sequence[str], grows: bool = True) -> S
     that has been empty longest, judging by order. The slot count never shrinks: a rollout briefly has more endpoints,
     and each resize needs a reload.
 
-    During a reload the current worker cannot get more slots (`grows` is false); new endpoints then reuse slots if too
+    During a reload the current worker cannot get more slots (not `can_grow`); new endpoints then reuse slots if too
     few are empty.
     """
     placed, wanted = set(before), set(targets)
@@ -300,8 +303,8 @@ def commands(
 ) -> list[str] | None:
     """Returns the Runtime API commands that take HAProxy from `before` to `after`, or None if a reload is needed.
 
-    `names` are the backends that may have changed, if known. Unless `sure`, their servers may differ from `before`, so
-    all are set.
+    `names` are the backends that may have changed, if known. Unless `in_sync`, their servers may differ from `before`,
+    so all are set.
     """
     maps = [] if before.texts is after.texts else _routes(before, after)
     if maps is None:
@@ -315,7 +318,7 @@ def commands(
 
 
 def _routes(before: HaproxyConfig, after: HaproxyConfig) -> list[str] | None:
-    """Changes of the map; None if others are needed, too."""
+    """Returns the commands that update the path map, or None if anything else has changed too."""
     changed = {name for name in {*before.texts, *after.texts} if before.texts.get(name) != after.texts.get(name)}
     if not changed <= {PATHS} or not after.ways.items() <= before.ways.items():
         return None
@@ -327,7 +330,10 @@ def _routes(before: HaproxyConfig, after: HaproxyConfig) -> list[str] | None:
 
 
 def _changes(name: str, before: Slots, after: Slots) -> Iterator[str]:
-    """Clients ask between two commands: old endpoints leave first, but only if another one stays."""
+    """Yields the commands that update a backend's servers.
+
+    Requests arrive between commands, so old endpoints are removed first only if another endpoint remains.
+    """
     pairs = list(zip(before, after, strict=True))
     stays = any(old and old == new for old, new in pairs)
     for number, (old, new) in sorted(enumerate(pairs), key=lambda one: bool(one[1][1]) == stays):

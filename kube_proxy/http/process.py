@@ -23,7 +23,7 @@ from kube_proxy.http.haproxy import CONFIG, ROOT
 USERS = ("haproxy", "nobody")
 LOG = "haproxy.log"
 MASTER_SOCKET = "master.sock"
-#: In a line for a running process.
+#: The most Runtime API commands per line.
 MAX_COMMANDS = 100
 KEPT_BYTES = 64 << 20
 _TAKEN = re.compile(r"frontend port-(\d+)\b.*cannot bind")
@@ -40,7 +40,7 @@ class InvalidConfigError(ProxyError):
 
 class PortsInUseError(ProxyError):
     def __init__(self, ports: Collection[int]) -> None:
-        super().__init__(f"other programs of this node use the ports {', '.join(map(str, sorted(ports)))}")
+        super().__init__(f"ports already in use on this node: {', '.join(map(str, sorted(ports)))}")
         self.ports = frozenset(ports)
 
 
@@ -76,10 +76,10 @@ class HaproxyProcess:
         check = await self._run("-c")
         await asyncio.to_thread(check.wait)
         if check.returncode != 0:
-            raise InvalidConfigError(self.complaint() or "haproxy refuses its files")
+            raise InvalidConfigError(self.complaint() or "haproxy rejects its configuration")
 
     async def load(self) -> None:
-        """Starts or reloads HAProxy. Validate the configuration with `check` first. Raises ProxyError."""
+        """Starts or reloads HAProxy. Call `validate_config` first. Raises ProxyError."""
         before = await self.worker()
         if pid := self.pid:
             self._note(pid)  # it may be known by its socket only
@@ -90,7 +90,7 @@ class HaproxyProcess:
             try:
                 self._note(child.pid)
             except OSError:
-                child.kill()  # nobody would find it
+                child.kill()  # it could not be found without a PID file
                 raise
         for _ in range(int(TIMEOUT_SECONDS / POLL_SECONDS)):
             if await self.worker() not in ("", before):
@@ -98,11 +98,11 @@ class HaproxyProcess:
             if taken := _TAKEN.findall((self.folder / LOG).read_text(errors="replace")):
                 raise PortsInUseError(set(map(int, taken)))
             await asyncio.sleep(POLL_SECONDS)
-        late = f"haproxy did not begin with its new files within {TIMEOUT_SECONDS:.0f} s"
+        late = f"haproxy did not load its new configuration within {TIMEOUT_SECONDS:.0f} s"
         raise ProxyError(f"{late}; {self.complaint()}")
 
     async def _master_listens(self) -> None:
-        """HAProxy's master starts anew after each change of files. Until it is ready, it loses signals and commands."""
+        """Waits for HAProxy's master process, which restarts on each reload and loses signals until it is ready."""
         for _ in range(int(TIMEOUT_SECONDS / POLL_SECONDS) if (self.folder / MASTER_SOCKET).exists() else 0):
             with contextlib.suppress(ProxyError):
                 if "# workers" in await self.command("show proc", MASTER_SOCKET):
@@ -118,7 +118,7 @@ class HaproxyProcess:
         return "; ".join([line.partition(" : ")[2] for line in lines if line.startswith("[ALERT]")][:3])
 
     async def worker(self) -> str:
-        """The process id of the worker that answers commands; "" if none does."""
+        """Returns the PID of the worker that serves the Runtime API, or ""."""
         try:
             response = await self.command("show info")
         except ProxyError:
@@ -126,7 +126,10 @@ class HaproxyProcess:
         return next((line.removeprefix("Pid: ") for line in response.splitlines() if line.startswith("Pid: ")), "")
 
     async def _run(self, mode: str) -> subprocess.Popen[bytes]:
-        """Its messages go to a file, since each change of files makes five. The file begins anew with each check."""
+        """Starts haproxy.
+
+        Its output goes to a log file, since each reload logs five lines. Validation truncates the file.
+        """
         master = ["-S", f"{self.folder / MASTER_SOCKET},mode,600"] if mode == "-W" else []
         command = ["haproxy", mode, *master, "-f", str(self.folder / CONFIG)]
         log = self.folder / LOG
@@ -142,7 +145,8 @@ class HaproxyProcess:
                     stderr=output,
                     start_new_session=True,
                     cwd="/",
-                    # It takes and returns a buffer for each request. Otherwise glibc gives them back to the kernel.
+                    # HAProxy allocates and frees a buffer per request. This keeps glibc from returning them to the
+                    # kernel.
                     env={**os.environ, "MALLOC_TRIM_THRESHOLD_": str(KEPT_BYTES)},
                 )
         except OSError as error:
@@ -153,7 +157,7 @@ class HaproxyProcess:
         for start in range(0, len(commands), MAX_COMMANDS):
             for line in (await self.command("; ".join(commands[start : start + MAX_COMMANDS]))).splitlines():
                 if line.startswith(("No such", "Unknown", "Invalid", "Require", "entry not", "Can't find")):
-                    raise ProxyError(f"haproxy does not take a change of endpoints: {line}")
+                    raise ProxyError(f"haproxy rejected a runtime update: {line}")
 
     async def command(self, line: str, socket: str = SOCKET) -> str:
         """Sends a line to HAProxy's Runtime API and returns the response. Raises ProxyError."""
@@ -165,10 +169,10 @@ class HaproxyProcess:
                 async with asyncio.timeout(TIMEOUT_SECONDS):
                     return (await reader.read()).decode().strip()
         except (OSError, TimeoutError) as error:
-            raise ProxyError(f"haproxy does not answer: {error}") from error
+            raise ProxyError(f"haproxy is not responding: {error}") from error
 
     async def ended(self) -> None:
-        """Returns when the running process ends."""
+        """Waits until the running process exits."""
         if pid := self.pid:
             await wait_for_pid(pid)
         if self._child is not None:
@@ -184,7 +188,7 @@ class HaproxyProcess:
 
 
 def worker_identity() -> tuple[str, str]:
-    """User and group for the workers: Debian's package makes them. ("", "") if this process cannot change to them."""
+    """Returns the workers' user and group, which Debian's package creates, or ("", "") if it cannot switch to them."""
     if os.geteuid() != 0:
         return "", ""
     for name in USERS:

@@ -1,8 +1,7 @@
 """Runs HAProxy while there are routes, and keeps it up to date.
 
-New endpoints of a Service are told to the running process, so that a roll-out disturbs no connection. Other changes
-make it read its files again; the old workers then end when their connections do, or after some more changes. Without
-routes there is no process.
+Endpoint changes go through the Runtime API, so that a rollout disturbs no connection. Other changes cause a reload; old
+workers then exit when their connections close, or after some more reloads.
 """
 
 import asyncio
@@ -64,10 +63,10 @@ class HttpProxy:
         self._clock = clock
         self._checked_tls = BackendTlsProxy(place, self._endpoints)
         self._dirty = asyncio.Event()
-        #: What the running process has read or was told; None if it has to read its files.
+        #: The configuration of the running process; None if it needs a reload.
         self._applied: HaproxyConfig | None = None
         self._is_needed = False
-        #: By the Secret's key; None if it has no right document.
+        #: Parsed documents by Secret key; None if the document is invalid.
         self._known: dict[str, tuple[Secret, RoutesDocument | None]] = {}
         #: Documents that HAProxy cannot use.
         self._refused: set[RoutesDocument] = set()
@@ -105,22 +104,22 @@ class HttpProxy:
             self._dirty.clear()
             try:
                 await self.sync()
-            except Exception as error:  # the rules for Services, made in this process, must go on
+            except Exception as error:  # the Service proxy in this process must keep running
                 is_known = isinstance(error, ProxyError | OSError)
-                text = "HTTP requests from outside are not led by the newest routes: %s"
+                text = "failed to sync ingress routes to haproxy: %s"
                 log.error(text, error, exc_info=not is_known)
                 self._applied = None
                 await wait_at_most(RETRY_SECONDS, self._dirty, self._clock)
                 self._dirty.set()
                 continue
             if self._is_needed and (watching is None or watching.done()):
-                watching = spawn(self._watch(), "haproxy's end")
+                watching = spawn(self._watch(), "monitor haproxy")
             await self._clock.sleep(PAUSE_SECONDS)
 
     async def _watch(self) -> None:
         await self._process.ended()
         if self._is_needed:
-            log.warning("haproxy has ended; it is started again: %s", self._process.complaint())
+            log.warning("haproxy exited; restarting it: %s", self._process.complaint())
             self._applied = None
             await self._clock.sleep(1.0)
             self._dirty.set()
@@ -134,7 +133,7 @@ class HttpProxy:
             moved, self._moved = self._moved, set()
             desired = self._applied.moved(moved, self._targets)
             if (commands := haproxy.commands(self._applied, desired, moved)) is None:
-                self._moved |= moved  # the present worker hears of them while the next one begins
+                self._moved |= moved  # also sent to the current worker during the reload
             await self._apply(desired, commands)
             return
         self._has_new_routes = False
@@ -152,35 +151,35 @@ class HttpProxy:
             refused = await self._refused_of(documents)
             if not refused:
                 raise
-            log.error("%d documents with routes are left out, since HAProxy refuses them: %s", len(refused), error)
-            # The present worker was told of endpoints as an old one; only new files tell for sure where they are.
+            log.error("skipping %d route documents that HAProxy rejects: %s", len(refused), error)
+            # The current worker got endpoint updates during the failed reload, so only a reload restores a known state.
             self._applied = None
             await self._take([one for one in documents if one not in refused])
-            self._refused |= refused  # only now it is sure that HAProxy takes files without them
+            self._refused |= refused  # only now is it certain that these were the cause
 
     async def _take(self, documents: Sequence[RoutesDocument], taken: frozenset[int] = frozenset()) -> None:
-        """Without the listeners on `taken` ports, which are tried again with the next change of routes."""
+        """Applies route documents. Listeners on `ports_in_use` are skipped until the next route change."""
         desired = haproxy.files(
             documents, self._targets, replace(self._place, taken=taken), self._applied or HaproxyConfig()
         )
         self._backends = {}
         for name, way in {**(self._applied or desired).ways, **desired.ways}.items():
             self._backends.setdefault(f"{way.backend.namespace}/{way.backend.service}", []).append(name)
-        # After a try with other ports, the present worker may have been told of endpoints.
+        # After a failed attempt with other ports, the current worker may have got endpoint updates.
         commands = haproxy.commands(self._applied, desired, sure=not taken) if self._applied is not None else None
         try:
             await self._apply(desired, commands)
             await self._checked_tls.serve(desired.ways.values())
             if self._moved:
-                self._dirty.set()  # more places are needed
+                self._dirty.set()  # more server slots are needed
         except PortsInUseError as error:
             if error.ports <= taken:
                 raise
-            log.error("Some listeners are left out until the next change of routes: %s", error)
+            log.error("skipping some listeners until the next route change: %s", error)
             await self._take(documents, taken | error.ports)
 
     async def _refused_of(self, documents: Sequence[RoutesDocument]) -> set[RoutesDocument]:
-        """Those that HAProxy cannot use, found by trying ever smaller parts in another folder."""
+        """Returns the documents that HAProxy rejects, found by bisection in a scratch directory."""
         trial = HaproxyProcess(self._process.folder / "trial")
         files = haproxy.files(documents, lambda backend: (), replace(self._place, folder=str(trial.folder)))
         try:
@@ -196,7 +195,7 @@ class HttpProxy:
             shutil.rmtree(trial.folder, ignore_errors=True)
 
     async def _apply(self, wanted: HaproxyConfig, told: list[str] | None) -> None:
-        """`told` are the commands for the running process; None if it has to read its files."""
+        """Applies a configuration with Runtime API `commands`, or with a reload if they are None."""
         texts: dict[str, str] = {}
         if told is None:
             texts = {**wanted.texts, CONFIG: wanted.config()}
@@ -205,14 +204,14 @@ class HttpProxy:
             wanted = begun.moved(self._moved, self._targets)
             # It may have got commands that were meant for the worker before it.
             if (told := haproxy.commands(begun, wanted, self._moved, sure=False)) is None:
-                wanted = begun  # more places are needed, and so another change of files, which is next
+                wanted = begun  # more server slots are needed, so another reload follows
         await self._process.tell(told or [])
         self._applied = wanted
         if texts:
             await asyncio.to_thread(self._process.forget, {*texts, DEFAULT})
 
     async def _begin(self, wanted: HaproxyConfig) -> HaproxyConfig:
-        """Lets HAProxy read its files. That can take seconds, and the present worker hears of endpoints meanwhile."""
+        """Reloads HAProxy. That can take seconds, during which the current worker still gets endpoint updates."""
 
         async def load() -> HaproxyConfig:
             await self._process.check()
@@ -243,12 +242,12 @@ class HttpProxy:
         return [document for document in found if document not in self._refused]
 
     def _read(self, key: str, secret: Secret) -> RoutesDocument | None:
-        """None if it is wrong, since that must not keep the others away."""
+        """Returns a Secret's route document, or None if it is invalid, so that the others are still served."""
         try:
             document = unpack(secret.data)
             haproxy.check(document)
         except ValueError as error:
-            log.error("Secret %s is left out: %s", key, error)
+            log.error("skipping invalid route Secret %s: %s", key, error)
             return None
         return document
 
@@ -258,11 +257,11 @@ class HttpProxy:
     def _endpoints(self, backend: RouteBackend) -> list[str]:
         slices = self._slices.indexed("service", f"{backend.namespace}/{backend.service}")
         chosen = usable(endpoints_by_port(slices, "").get((backend.port, "TCP"), ()))
-        # Pods that have addresses of both IP families are not to count twice.
+        # Dual-stack pods must not count twice.
         return [authority(one.ip, one.port) for one in chosen if (":" in one.ip) == (":" in chosen[0].ip)]
 
     def _default_certificate(self, folder: Path) -> dict[str, str]:
-        """Self-signed, for hosts that have none: browsers warn of it, and show the page if the user insists."""
+        """Generates the self-signed certificate for hosts without one, unless it exists. Returns the files to write."""
         if (folder / DEFAULT).exists():
             return {}
         pair = CertificateAuthority.create("skiff ingress").issue("ingress.invalid", usages=Usage.SERVER)

@@ -1,8 +1,8 @@
-"""The published routes as tables in which HAProxy looks requests up. Pure.
+"""Builds the tables in which HAProxy looks up requests. No I/O.
 
-`routes.lua` reads one table with the rules. Hosts whose rules ask for nothing but a path are in a map instead:
-requests that are found there cost a quarter less CPU, and a running process can be told of changes. Values of users are
-only data in both: a table has each unusual byte as a number, and a path that would end a key is not in the map.
+`routes.lua` reads one table with the rules. Hosts whose rules only match on the path are in an HAProxy map instead:
+these requests use a quarter less CPU, and the map can be updated at runtime. User input is only data in both: the table
+escapes every unusual byte, and a path that would terminate a key is not put into the map.
 """
 
 import hashlib
@@ -19,18 +19,18 @@ from kubeclient.contracts.host_names import EVERY_NAMESPACE, HostClaim, trusted_
 from kubeclient.contracts.host_names import pattern as host_pattern
 
 TABLE, PATHS = "routes.table", "paths.map"
-#: Ends a whole path in the map, where a prefix ends with `/`. No request that is served has it in its path.
+#: Terminates an exact path in the map, where a prefix ends with `/`. No request that is served has it in its path.
 END = "/../"
-#: HAProxy refuses a map with a line that does not fit its buffer.
+#: HAProxy rejects a map with a line that does not fit its buffer.
 MAX_WORD = 8192
 #: Steps of PCRE for one value. A pattern cannot raise it, and no other request waits longer than some microseconds.
 #: Decoded paths can contain line breaks, which must not change what `.` and the end of the pattern match.
 EXPRESSION = r"(*LIMIT_MATCH=5000)(?s)^(?:%s)\z"
 #: HAProxy reports an exceeded limit as a mismatch. A mismatch is therefore only certain if this opposite matches.
 OPPOSITE = r"(*LIMIT_MATCH=5000)(?s)^(?!(?:%s)\z)"
-#: The end of the name of a section for single attempts. Another section, with a limit for all of them, leads there.
+#: Name suffix of a backend section for single attempts. An outer section with the overall timeout forwards to it.
 EACH = ":each"
-#: HAProxy's longest time.
+#: HAProxy's maximum timeout.
 MAX_MILLISECONDS = 2**31 - 1
 _UNUSUAL = re.compile(rb"[^A-Za-z0-9_./-]")
 _HOST = re.compile(r"[A-Za-z0-9.-]+")
@@ -63,7 +63,7 @@ Port = dict[str, routes.ProxyListener]
 @dataclass(frozen=True, slots=True)
 class RoutingTables:
     ports: dict[int, Port]
-    #: Port -> the one whose rules it has: ports with the same sites share them.
+    #: Port -> the port whose table it uses: ports with the same virtual hosts share one.
     twins: dict[int, int] = field(default_factory=dict)
     #: By name.
     files: dict[str, str] = field(default_factory=dict)
@@ -164,7 +164,10 @@ def merged(documents: Iterable[routes.RoutesDocument]) -> dict[int, Port]:
 
 
 def _joined(listeners: Sequence[routes.ProxyListener]) -> routes.ProxyListener:
-    """The first one says how it speaks. It gets the certificates and sites of all, with one site for each host."""
+    """Merges listeners into the first, which sets the protocol.
+
+    It gets all certificates, and one virtual host per host.
+    """
     # Documents change one at a time, so two may briefly disagree. No site may lose its verification of clients by that.
     listeners = [one for one in listeners if one.clients in (None, listeners[0].clients)]
     parts: dict[tuple[str, bool], list[tuple[routes.RouteRule, ...]]] = {}
@@ -182,7 +185,7 @@ def _joined(listeners: Sequence[routes.ProxyListener]) -> routes.ProxyListener:
 
 
 def _with_tls(rule: routes.RouteRule) -> routes.RouteRule:
-    """Without a redirect to https: such a rule is often a plain one."""
+    """Returns a rule for the TLS port, without its redirect to HTTPS. It then often qualifies for the path map."""
     if rule.filters is None or rule.filters.redirect is None or not rule.filters.redirect.only_plain:
         return rule
     filters = replace(rule.filters, redirect=None)
@@ -204,14 +207,14 @@ def is_shared(port: Port) -> bool:
 
 
 def _content(port: Port) -> object:
-    """What makes the table of a port."""
+    """Returns a key that is equal for ports that can share a table."""
     if any(listener.protocol == "tcp" or listener.clients for listener in port.values()):
         return id(port)  # this table also says how TLS ends, and names frontends of its port
     return is_shared(port), frozenset((host, frozenset(one.sites), one.namespaces) for host, one in port.items())
 
 
 def _site(rules: Sequence[routes.RouteRule], ways: dict[str, BackendSection]) -> dict[str, object]:
-    """The rules by the paths that lead to them; `number` is their order."""
+    """Indexes a host's rules by path for Lua. Each entry's `number` is its precedence."""
     kinds: dict[str, dict[str, list[object]]] = {"exact": {}, "prefix": {}}
     others: list[object] = []
     for number, rule in enumerate(rules):
@@ -232,11 +235,11 @@ def _protects(rule: routes.RouteRule) -> bool:
 
 
 def _add_backend_sections(rule: routes.RouteRule, ways: dict[str, BackendSection]) -> str:
-    """Notes the sections that the rule needs. The result is the part of their names that tells its ways from others."""
+    """Adds the backend sections that a rule needs. Returns the name suffix that identifies its connection settings."""
     request, attempt = (round(seconds * 1000) for seconds in (rule.request_timeout, rule.backend_timeout))
     timeout = min(filter(None, (request, attempt)), default=0)
     errors = rule.filters.errors if rule.filters is not None else None
-    # Also what the proxy itself answers, such as 503, has to come from a section behind that of the pages.
+    # The proxy's own responses, such as 503, must also come from an inner section, so that error pages apply to them.
     limit = (request or MAX_MILLISECONDS) if errors is not None else request if rule.retry is not None else 0
     made = BackendSection(
         routes.INVALID_BACKEND, timeout, rule.retry, limit, round(rule.connect_timeout * 1000), text(rule.cookie)
@@ -255,7 +258,7 @@ def _add_backend_sections(rule: routes.RouteRule, ways: dict[str, BackendSection
 
 
 def _shorten(host: str, rules: Sequence[routes.RouteRule], paths: dict[str, str]) -> bool:
-    """Puts the rules of a host into the map, if it leads to the same answers as the table."""
+    """Adds a host's rules to the path map if that routes exactly like the table. Returns whether it did."""
     found: dict[str, str] = {}
     for rule in rules:
         plain = replace(rule, path="", kind="prefix", shares=()) == routes.RouteRule()
@@ -303,13 +306,13 @@ def lua(value: object) -> str:
             return f"{{{','.join(entries)}}}"
         case Iterable():
             return f"{{{','.join(map(lua, value))}}}"
-    raise TypeError(f"{type(value).__name__} cannot stand in a table")
+    raise TypeError(f"{type(value).__name__} cannot be serialized to Lua")
 
 
 def text(value: str) -> str:
     """Validates that a value is a single token in an HAProxy file, and returns it. Raises ValueError."""
     if not value.isprintable() or " " in value or len(value) > MAX_WORD:
-        raise ValueError(f"{value[:80]!r} cannot stand in a file of HAProxy")
+        raise ValueError(f"{value[:80]!r} is not a valid token in an HAProxy configuration")
     return value
 
 
@@ -318,7 +321,7 @@ def backend_name(backend: routes.RouteBackend) -> str:
     if backend == routes.INVALID_BACKEND:
         return "status-500"
     if backend.tls is not None and not _HOST.fullmatch(backend.tls.host):
-        raise ValueError(f"{backend.tls.host[:80]!r} is no host name")
+        raise ValueError(f"{backend.tls.host[:80]!r} is not a valid hostname")
     tls = [digest(repr(backend.tls))] if backend.tls is not None else []
     return text(":".join((backend.namespace, backend.service, backend.port, backend.protocol, *tls)))
 

@@ -1,7 +1,7 @@
-"""TLS to applications whose certificate may have one of several names, or a URI such as a SPIFFE ID.
+"""TLS to backends whose certificate may have one of several SANs, or a URI SAN such as a SPIFFE ID.
 
-HAProxy can check a certificate for a single name: the one that it asks for. For these applications it connects to this
-process instead, which chooses an endpoint, checks its certificate, and then copies bytes.
+HAProxy can only verify a certificate against the single name that it sends as SNI. For these backends it connects to
+this process instead, which chooses an endpoint, verifies its certificate, and relays the bytes.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class BackendTlsProxy:
         self._place = place
         self._endpoints = endpoints
         self._servers: dict[str, asyncio.Server] = {}
-        self._troubles = ErrorIsolator("TLS to applications")
+        self._troubles = ErrorIsolator("backend TLS")
 
     async def serve(self, ways: Iterable[BackendSection]) -> None:
         """Opens and closes Unix listeners to match these backends. HAProxy's files must already be written."""
@@ -71,7 +71,7 @@ class BackendTlsProxy:
                 far.close()
                 log.debug("the certificate of %s:%s has none of the names %s", host, port, ", ".join(tls.names))
             except OSError as error:
-                log.debug("%s:%s gets no request: %r", host, port, error)
+                log.debug("connection to backend %s:%s failed: %r", host, port, error)
         near[1].close()
 
 

@@ -1,8 +1,8 @@
-"""Serves the kubelet of this node: it announces each new pod here and starts its containers after the answer.
+"""Receives new pods from this node's kubelet, which starts their containers only after the response.
 
-So the rules are in force before a pod sends its first packet. Request and answer are one line of JSON each: the pod's
+So the rules are in force before a pod sends its first packet. Request and response are one line of JSON each: the pod's
 PodAddress, and whether the cluster has policies. Only root may use the socket, since a request decides which policies
-hold for an address.
+apply to an address.
 """
 
 import asyncio
@@ -23,7 +23,7 @@ async def serve(path: Path, announce: Callable[[PodAddress], Awaitable[bool]]) -
     """Accepts the kubelet's new-pod notifications on a Unix socket until cancelled. Raises OSError if binding fails."""
 
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        with contextlib.suppress(OSError, ValueError):  # ValueError: a line without end
+        with contextlib.suppress(OSError, ValueError):  # ValueError: the line is too long
             try:
                 pod = msgspec.json.decode(await reader.readline(), type=PodAddress)
                 reply: dict[str, object] = {"policies": await announce(pod)}

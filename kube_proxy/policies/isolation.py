@@ -19,9 +19,9 @@ from kube_proxy.rules.desired_table import DesiredTable
 from kube_proxy.rules.ruleset import NAME_LIMIT
 from kubeclient.selector_index import SelectorIndex
 
-#: The names of directions in policies, and the map for each.
+#: The verdict map for each policyType.
 MAPS = {"Ingress": INGRESS, "Egress": EGRESS}
-#: So many policies, made one after the other, are a group.
+#: The number of consecutively created policy chains that form a group.
 GROUP = 32
 
 
@@ -38,7 +38,7 @@ class PolicyInUse:
 
 @dataclass(slots=True, eq=False)
 class IsolatedPod:
-    """A pod of this node. `decided_by` has the chains of its policies, by direction."""
+    """A pod of this node. `policy_chains` has the chains of its policies, by direction."""
 
     pod: PodAddress
     policies: set[str] = field(default_factory=set)
@@ -130,7 +130,7 @@ class PodIsolation:
         self._forget(old, {})
 
     def _write(self, policy: PolicyInUse, chains: dict[str, str]) -> None:
-        """Fills the policy's chains, if possible these."""
+        """Writes the policy's chains, under the `reusable` names where given."""
         metadata, spec = policy.made.metadata, policy.made.spec
         for direction in dict.fromkeys(spec.policyTypes):  # the API accepts one twice
             chain = policy.chains[direction] = chains.get(direction) or self._chain(direction, metadata.key)
@@ -138,7 +138,7 @@ class PodIsolation:
             self._draft.put_chain(chain, self._accepted(policy, direction, rules, metadata.namespace))
 
     def _chain(self, kind: str, text: str) -> str:
-        """A new name: numbered, since the text may have to be cut."""
+        """Returns a unique chain name. It is numbered, since the suffix may be truncated."""
         self._made[kind] += 1
         return f"{kind.lower()}-{self._made[kind]}-{text}"[:NAME_LIMIT]
 
@@ -156,7 +156,7 @@ class PodIsolation:
     def _accepted(
         self, policy: PolicyInUse, direction: str, rules: Sequence[NetworkPolicyRule], namespace: str
     ) -> tuple[str, ...]:
-        """The rules of the policy's chain. Notes in `policy` the sets that they use."""
+        """Returns the rules of the policy's chain, and records in `policy` the sets that they use."""
         family, v6 = self._network.family, self._network.v6
         field_name = f"{family} {'saddr' if direction == 'Ingress' else 'daddr'}"
 
@@ -210,7 +210,7 @@ class PodIsolation:
                 self._draft.drop(ITSELF, f"{address} . {address}")
 
     def _join(self, key: tuple[str, ...]) -> str:
-        """The chain that jumps to all of these, with one more user."""
+        """Acquires a reference to the chain that jumps to all chains in `key`, and returns its name."""
         found = self._verdicts.get(key)
         if found is None:
             *chains, end = key
@@ -235,5 +235,5 @@ class PodIsolation:
 
 
 def _number(chain: str) -> int:
-    """The one that `_chain` gave it."""
+    """Returns the sequence number in a chain's name."""
     return int(chain.split("-", 2)[1])

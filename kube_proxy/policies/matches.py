@@ -12,7 +12,7 @@ PROTOCOLS = ("TCP", "UDP", "SCTP")
 def ports(wanted: Sequence[Port], family: str, named: Callable[[str, str], str]) -> list[str]:
     """One match per protocol, and one per named port; [""] for all traffic.
 
-    `named` returns the set with the pods' addresses and numbers for a port's name and protocol.
+    `named_port_set` returns the set with the pods' addresses and numbers for a port's name and protocol.
     """
     if not wanted:
         return [""]

@@ -56,7 +56,7 @@ class PeerSets:
         self._ports: dict[tuple[str, str], NamedPort] = {}
         #: All pods with a label, by namespace, key and value of the label, and the pod's name.
         self._labelled: defaultdict[tuple[str, str, str], dict[str, PodAddress]] = defaultdict(dict)
-        #: What all pods have, as elements of such a set: by protocol and name.
+        #: The set elements for all pods' named ports, by (protocol, name).
         self._offers: defaultdict[tuple[str, str], dict[str, None]] = defaultdict(dict)
         self._made = 0
 
@@ -127,7 +127,7 @@ class PeerSets:
                     self._draft.put(group.name, address)
 
     def _candidates(self, namespace: str, selector: LabelSelector) -> Iterable[PodAddress]:
-        """All pods that it may select: thousands of policies must not compare all pods with each."""
+        """Returns the smallest indexed superset of the selected pods, so that policies need not scan all pods."""
         labelled = (self._labelled.get((namespace, *label), {}) for label in selector.matchLabels.items())
         return min((self._pods.get(namespace, {}), *labelled), key=len).values()
 
@@ -160,7 +160,7 @@ class PeerSets:
                 self._draft.put(self._ports[key].name, element)
 
     def remove(self, pod: PodAddress) -> None:
-        """Removes a pod's IPs from all sets. `pod` must equal the value passed to `join`."""
+        """Removes a pod's IPs from all sets. `pod` must equal the value passed to `add_pod`."""
         for label in pod.metadata.labels.items():
             alike = self._labelled[pod.metadata.namespace, *label]
             del alike[pod.metadata.name]

@@ -1,7 +1,7 @@
-"""Which pod has which address, from two sources: the apiserver, and the kubelet of this node.
+"""Tracks pod IPs from two sources: the apiserver, and this node's kubelet.
 
-The kubelet tells the addresses of a new pod before its containers start; the apiserver knows them a moment later. An
-address belongs to the pod that got it last, since the old pod may still be in the API when it is given away again.
+The kubelet reports a new pod's IPs before its containers start; the apiserver has them a moment later. An IP belongs to
+the pod that got it last, since the old pod may still be in the API when its IP is reused.
 """
 
 import msgspec
@@ -58,7 +58,7 @@ class PodIPTracker:
         if pod.metadata.deletionTimestamp is not None:
             return False
         if pod.nodeName != here and self._known[holder[0]][holder[1]].nodeName == here:
-            return False  # nodes write the status of their pods, and could end the isolation of ours
+            return False  # another node could forge its pod's IP to lift the isolation of a local pod
         self.remove(*holder)
         return True
 

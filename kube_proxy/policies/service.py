@@ -33,7 +33,8 @@ NAMESPACES = "/api/v1/namespaces"
 #: Changes within this time share a transaction.
 PAUSE_SECONDS = 0.02
 RETRY_SECONDS = 5.0
-#: A new cluster writes this node's rights while the proxy starts. Pods wait meanwhile, or they would start unprotected.
+#: A new cluster creates this node's RBAC permissions while the proxy starts. Pods wait meanwhile, or they would start
+#: unprotected.
 STARTUP_DENIALS, EARLY_RETRY_SECONDS = 40, 0.25
 RESYNC_SECONDS = 30.0
 #: The kubelet sets it to 1. Otherwise packets between two pods of a node pass no rules.
@@ -57,7 +58,7 @@ class NetworkPolicyController:
         self._policies.add_handler(self._on_policy)
         self._changed = asyncio.Event()
         self._verify = asyncio.Event()
-        #: Set when it is known whether there are policies, or that the apiserver does not tell.
+        #: Set once the policies have synced, or the apiserver turns out not to serve them.
         self._started = asyncio.Event()
         #: The pods that the kubelet has announced, until the apiserver shows the same addresses; by namespace/name.
         self._announced: dict[str, PodAddress] = {}
@@ -118,14 +119,14 @@ class NetworkPolicyController:
                     await self._clock.sleep(EARLY_RETRY_SECONDS)
                     continue
                 if error.code in (403, 404) and not self._started.is_set():
-                    log.error("NetworkPolicies are not enforced, since the apiserver does not tell them: %s", error)
+                    log.error("NetworkPolicies are not enforced, since the apiserver does not serve them: %s", error)
                     self._started.set()  # pods start as in a cluster without policies
             except failures() as error:
                 log.info("NetworkPolicies cannot be read yet: %s", str(error) or type(error).__name__)
             await self._clock.sleep(RETRY_SECONDS)
 
     async def _enforce(self) -> None:
-        """Returns when there is no policy left."""
+        """Watches pods and namespaces and syncs the table, until no policy is left."""
         namespaces = Informer(self._client, NAMESPACES, Namespace, self._clock)
         pods = Informer(self._client, PODS, PodAddress, self._clock)
         try:
@@ -134,7 +135,7 @@ class NetworkPolicyController:
                 await wait_synced([namespaces, pods])
                 draft = self._prepare(namespaces, pods)
                 if text_of(BRIDGE_SYSCTL) != "1":
-                    log.error("NetworkPolicies do not hold between pods of this node, since %s is not 1", BRIDGE_SYSCTL)
+                    log.error("NetworkPolicies are not enforced between pods on this node: %s is not 1", BRIDGE_SYSCTL)
                 await self._keep(draft)
                 for watch in watches:
                     watch.cancel()
@@ -170,10 +171,10 @@ class NetworkPolicyController:
                     self._verify.clear()
                     next_look = self._clock.monotonic() + RESYNC_SECONDS
                     if self._writer.is_there and not await self._writer.look():
-                        log.warning("somebody removed the table %s, it is written again", table.TABLE)
+                        log.warning("nftables table %s was deleted externally; recreating it", table.TABLE)
                 await self._writer.write(self._writer.take(draft))
             except NftError as error:
-                log.error("the kernel refused the rules for NetworkPolicies, all are written again: %s", error)
+                log.error("failed to sync NetworkPolicy rules; retrying with a full sync: %s", error)
                 await wait_at_most(RETRY_SECONDS, self._verify, self._clock)
                 continue
             self._release(served)
@@ -181,11 +182,11 @@ class NetworkPolicyController:
             await wait_at_most(next_look - self._clock.monotonic(), self._changed, self._clock)
 
     async def _remove_table(self) -> bool:
-        """Also that of an earlier process. Returns whether it is gone."""
+        """Deletes the table, even if an earlier process created it. Returns whether it is gone."""
         try:
             await self._writer.remove()
         except NftError as error:
-            log.error("the table %s is not removed yet, so old NetworkPolicies still hold: %s", table.TABLE, error)
+            log.error("failed to delete table %s, so old NetworkPolicies still apply: %s", table.TABLE, error)
             return False
         return True
 
@@ -211,7 +212,7 @@ class NetworkPolicyController:
         assert shown is not None
         meta, announced = shown.metadata, self._announced.get(shown.metadata.key)
         if announced is not None and announced.metadata.uid != meta.uid and (new is None or meta.deletionTimestamp):
-            self._pods.put(announced)  # an earlier pod of its name ends, as in a StatefulSet
+            self._pods.put(announced)  # an earlier pod of this name is terminating, as in a StatefulSet
         elif new is None:
             self._announced.pop(meta.key, None)
             self._pods.remove(meta.namespace, meta.name)
@@ -221,7 +222,7 @@ class NetworkPolicyController:
             else:
                 self._announced.pop(meta.key, None)
             self._pods.put(new)
-        # The pod may have kept its old address from the one that really has it.
+        # The pod's stale IP may have blocked the pod that really has it.
         for address in filter(self._pods.is_free, old.addresses if old is not None else ()):
             for other in pods.indexed("address", address):
                 self._on_pod(pods, None, other)

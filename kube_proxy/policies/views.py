@@ -1,4 +1,4 @@
-"""The parts of API objects that decide who may reach whom."""
+"""Typed views of NetworkPolicies and pod addresses."""
 
 from msgspec import Struct, field
 

@@ -6,7 +6,7 @@ A packet for a Service passes these chains (KEP-3866 describes the same design):
     prerouting -100  services: cluster and load-balancer addresses by one map, node ports by another -> dnat
     prerouting -99  external addresses -> dnat
     input -110  what comes from other interfaces to 127.0.0.0/8 is dropped
-    input, forward, output -110  connections to Services without endpoints are refused or dropped by two maps
+    input, forward, output -110  connections to Services without endpoints are rejected or dropped by two maps
     forward -110, output -90  a Service's address with a port that nobody serves: refused; one without Service: dropped
     postrouting 100  masquerade what was marked, what a pod sends to itself, and what pods send out of the cluster
 
@@ -27,7 +27,7 @@ CHAIN_SERVICES = "services"
 CHAIN_MARK = "mark-for-masquerade"
 CHAIN_REJECT = "reject-chain"
 SERVICE_IPS = "service-ips"
-#: What users chose: a pod's host port, which CNI redirects at priority -100, comes first.
+#: User-chosen externalIPs. A pod's hostPort, which CNI redirects at priority -100, takes precedence.
 EXTERNAL_IPS = "external-ips"
 SERVICE_NODE_PORTS = "service-nodeports"
 NO_ENDPOINT_IPS = "no-endpoint-services"
@@ -38,8 +38,8 @@ NODE_IPS = "node-ips"
 #: Addresses of local endpoints, each twice: a pod that reaches itself through a Service.
 HAIRPIN = "hairpin"
 PROTOCOLS = ("tcp", "udp", "sctp")
-#: Before a protocol, these name the maps from a Service's address, its port and a number to the endpoint with that
-#: number: for its own address, for external ones and those of load balancers, and by node port for all of the node's.
+#: Name prefixes, followed by a protocol, of the maps from (address, port, index) to an endpoint: for cluster IPs, for
+#: external and load balancer IPs, and for NodePorts.
 ENDPOINTS, OUTSIDE, NODE_PORT = "endpoints-", "outside-", "node-port-"
 
 
@@ -55,7 +55,7 @@ class NetworkConfig:
     pod_bridge: str = "cbr0"
     node_port_addresses: tuple[str, ...] = ()  # CIDRs, or "primary" for `node_ip`; empty: all but loopback
     masquerade_all: bool = False
-    service_cidrs: tuple[str, ...] = ()  # the ranges of Services' addresses, of this family
+    service_cidrs: tuple[str, ...] = ()  # of this IP family
     v6: bool = False
 
     @property
@@ -102,12 +102,12 @@ def chains(network: NetworkConfig) -> dict[str, tuple[str, ...]]:
     by_address = f"{ip} daddr . meta l4proto . th dport vmap"
     chosen = [network.node_ip if one == "primary" else one for one in network.node_port_addresses]
     only = f" {ip} daddr {{ {', '.join(chosen)} }}" if all(chosen) and chosen else ""
-    # Only addresses of this node: pods may ask other hosts of the same ranges for the same port.
+    # Only this node's addresses: pods may connect to the same port on other hosts in these CIDRs.
     own = f"fib daddr type local {ip} daddr != {'::1' if network.v6 else '127.0.0.0/8'}{only}"
     node_ports = f"{own} meta l4proto . th dport vmap"
-    # Pods and neighbours are not to reach programs that listen on 127.0.0.1. The kernel sees to that unless
-    # `route_localnet` is set, which the CNI plugin portmap does on the pods' bridge with the first host port.
-    # Upstream's kubelet has the same rule (CVE-2020-8558). Packets to ::1 from elsewhere are always dropped.
+    # Pods and neighbours must not reach processes that listen on 127.0.0.1. The kernel ensures that unless
+    # `route_localnet` is set, which the portmap CNI plugin does on the pod bridge with the first hostPort. Upstream's
+    # kubelet has the same rule (CVE-2020-8558). Packets to ::1 from elsewhere are always dropped.
     inside = 'iifname != "lo" ip daddr 127.0.0.0/8 ct state != { established, related } ct status & dnat != dnat drop'
     new = "ct state new"
     return {
@@ -161,7 +161,7 @@ def mark_for_forwarding(network: NetworkConfig) -> tuple[str, ...]:
 
 
 def cluster_ips_check(network: NetworkConfig) -> tuple[str, ...]:
-    """Runs after address translation: packets that still have a Service address as their destination are refused."""
+    """Returns the post-DNAT rules that reject packets whose destination is still a cluster IP."""
     used = f"{network.family} daddr @{CLUSTER_IPS} reject"
     if not network.service_cidrs:
         return (used,)

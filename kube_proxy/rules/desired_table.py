@@ -11,7 +11,7 @@ from kube_proxy.rules.ruleset import Ruleset
 
 @dataclass(frozen=True, slots=True)
 class ElementChange:
-    """Elements that leave and join a set or map. One that gets another value does both."""
+    """The elements removed from and added to a set or map. An element with a new value is in both."""
 
     name: str
     declaration: str
@@ -61,7 +61,7 @@ def element_change(name: str, declaration: str, old: Mapping[str, str], new: Map
 
 
 def _sides(before: Mapping[str, Any], current: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
-    """What the kernel has under the names of `before`, and what it is to have."""
+    """Returns the kernel's and the desired values for the names in `before`."""
     old = {name: content for name, content in before.items() if content is not None}
     return old, {name: current[name] for name in before if name in current}
 
@@ -69,7 +69,7 @@ def _sides(before: Mapping[str, Any], current: Mapping[str, Any]) -> tuple[dict[
 class DesiredTable:
     def __init__(self) -> None:
         self._rules = Ruleset()
-        #: Called before anybody reads the rules: work that many changes need only once.
+        #: Called before the rules are read, to do work that many changes need only once.
         self.settle: Callable[[], None] = lambda: None
         #: For each change, what the kernel still has; None if it has nothing of that name.
         self._chains: dict[str, tuple[str, ...] | None] = {}
@@ -115,7 +115,7 @@ class DesiredTable:
             self._elements.setdefault(where, {}).setdefault(key, old)
 
     def changes(self) -> TableChange:
-        """What has changed since `sent`."""
+        """Returns the changes since `mark_synced`."""
         rules, old, new = self.rules, Ruleset(), Ruleset()
         old.chains, new.chains = _sides(self._chains, rules.chains)
         old.sets, new.sets = _sides({**{name: rules.sets[name] for name in self._elements}, **self._sets}, rules.sets)

@@ -1,4 +1,4 @@
-"""The whole wanted state of the table: chains with their rules, sets with their declarations, map elements.
+"""The desired state of the table: chains with their rules, sets with their declarations, map elements.
 
 Names begin with the chain's purpose and a hash, so that they are unique within nftables' limit of 128 characters, and
 then name the Service for readers of `nft list ruleset`.
@@ -15,7 +15,7 @@ from kube_proxy.rules.base import NetworkConfig
 from kube_proxy.rules.service_map import Endpoint, ServicePort, categorize_endpoints, usable
 
 NAME_LIMIT = 120
-#: Begins the names of the chains that Services share.
+#: Name prefix of the chains that Services share.
 BALANCE = "balance-"
 
 
@@ -55,7 +55,7 @@ def add_service(rules: Ruleset, service: ServicePort, network: NetworkConfig) ->
         target = chain_name("local" if service.internal_local else "service", service.key)
         rules.chains[entry] = (*masquerade_rules(network), f"goto {target}")
         rules.add(base.SERVICE_IPS, key, f"goto {entry}")
-    else:  # clients of other nodes may be served
+    else:  # drop if only other nodes have endpoints, else reject
         rules.add(base.NO_ENDPOINT_IPS, key, "drop" if usable(service.endpoints) else f"goto {base.CHAIN_REJECT}")
     if service.is_externally_accessible:
         add_external(rules, service, bool(cluster), bool(local), network)
@@ -161,7 +161,7 @@ def balance(service: ServicePort, endpoints: tuple[Endpoint, ...], network: Netw
 
 
 def add_endpoint(rules: Ruleset, service: ServicePort, endpoint: Endpoint, network: NetworkConfig) -> None:
-    # If a pod reaches itself through its Service, the answer must come from the Service's address.
+    # Hairpin: if a pod reaches itself through its Service, the reply must come from the Service's address.
     chain = [f"{network.family} saddr {endpoint.ip} jump {base.CHAIN_MARK}"]
     if service.affinity_seconds:
         seen = affinity_set(service, endpoint)

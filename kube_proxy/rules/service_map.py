@@ -26,7 +26,7 @@ MAX_ADDRESSES = 10
 #: A Service with session affinity has a set of clients for each endpoint of each port. The kernel searches all sets for
 #: each new one, so a Service that would have more gets its endpoints by a hash of the client's address.
 MAX_CLIENT_SETS = 500
-#: So many endpoints of all ports together count for one Service. Of more, each node takes another part.
+#: The most endpoints of one Service, over all ports. Beyond that, each node uses a different subset.
 MAX_ENDPOINTS = 200_000
 
 
@@ -43,7 +43,7 @@ class Endpoint(Struct, frozen=True, order=True, gc=False):
     serving: bool = True
     terminating: bool = False
     is_local: bool = False
-    may_be_local: bool = False  # also true for endpoints that somebody has written without a node
+    may_be_local: bool = False  # also true for endpoints without a nodeName
     zones: frozenset[str] = frozenset()  # zones this endpoint is reserved for; empty: no hint
     nodes: frozenset[str] = frozenset()  # nodes this endpoint is reserved for; empty: no hint
 
@@ -60,13 +60,13 @@ class ServicePort:
     load_balancer_ips: tuple[str, ...] = ()
     source_ranges: tuple[str, ...] = ()
     node_port: int = 0
-    affinity_seconds: int = 0  # 0: clients are not remembered
+    affinity_seconds: int = 0  # 0: no session affinity sets
     by_client: bool = False  # a hash of the client's address chooses the endpoint
     external_local: bool = False
     internal_local: bool = False
     health_check_node_port: int = 0
     endpoints: tuple[Endpoint, ...] = ()
-    created: str = ""  # when the Service was
+    created: str = ""  # the Service's creationTimestamp
 
     @property
     def key(self) -> str:
@@ -104,7 +104,7 @@ def service_ports(
 
 
 def _some(endpoints: Iterable[Endpoint], count: int, node_name: str) -> tuple[Endpoint, ...]:
-    """Those that are ready and on this node first, then by a number that differs from node to node."""
+    """Returns `count` endpoints: ready and local ones first, then by a hash that differs between nodes."""
 
     def rank(one: Endpoint) -> tuple[bool, bool, int]:
         return not one.ready, not one.is_local, crc32(f"{node_name} {one.ip}".encode())
@@ -126,7 +126,7 @@ def flatten(service: views.Service, port: Port, endpoints: tuple[Endpoint, ...],
     affinity = ((spec.sessionAffinityConfig or {}).get("clientIP") or {}).get("timeoutSeconds", 10800)
     exposed = spec.type in ("NodePort", "LoadBalancer")
     ingress = service.status.loadBalancer.ingress if spec.type == "LoadBalancer" else []
-    # A port that was just added may belong to a program of the host, until the controller has asked the nodes.
+    # A newly added port may be in use by a host process, until the controller has checked with the nodes.
     granted = next((one.ports for one in ingress if one.ports), None)
     if granted is not None and BalancerPort(port.port, port.protocol) not in granted:
         ingress = []
@@ -152,10 +152,10 @@ def flatten(service: views.Service, port: Port, endpoints: tuple[Endpoint, ...],
 
 
 def endpoints_by_port(slices: Iterable[views.EndpointSlice], node: str) -> dict[tuple[str, str], tuple[Endpoint, ...]]:
-    """The endpoints by a port's name and protocol, sorted and without duplicates.
+    """Returns the endpoints by (port name, protocol), sorted and deduplicated.
 
-    The network may give a pod's address to another one before the first has gone; the one that is not ending counts.
-    Those of Gateways' slices with an annotation for weights come several times; other people's slices may not do that.
+    A pod IP may be reused before the old pod is gone; the endpoint that is not terminating wins. Endpoints of Gateway
+    slices with a weight annotation are repeated; the annotation is ignored in other namespaces.
     """
     found: dict[tuple[str, str], dict[tuple[str, int, int], Endpoint]] = {}
     for piece in slices:
@@ -196,7 +196,7 @@ def categorize_endpoints(
     # Clients on this node need cluster-wide endpoints, too: externalTrafficPolicy Local does not apply to them.
     if is_outside or not service.internal_local:
         cluster = usable(service.endpoints)
-        # The slices say for whose clients an endpoint is: first those of this node, then those of its zone.
+        # Topology hints: prefer endpoints hinted for this node, then for its zone.
         if all(e.ready and e.nodes for e in cluster):
             near = tuple(e for e in cluster if node_name in e.nodes)
         if not near and zone and all(e.ready and e.zones for e in cluster):

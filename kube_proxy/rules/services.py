@@ -12,10 +12,10 @@ from kube_proxy.rules.desired_table import DesiredTable
 from kube_proxy.rules.ruleset import Ruleset
 from kube_proxy.rules.service_map import ServicePort
 
-#: Their keys contain the Service's own address, so nobody else claims them.
+#: The keys of these maps contain the cluster IP, so no other Service can claim them.
 _OWN = frozenset(base.ENDPOINTS + protocol for protocol in base.PROTOCOLS)
 
-#: An address that a load balancer gave counts more than one that a user chose, then the older Service's, then by name.
+#: The precedence of a claim: load balancer IPs before externalIPs, then the older Service, then by name.
 ExternalIPClaim = tuple[int, str, str]
 
 
@@ -29,9 +29,9 @@ class ServiceRules:
             self.draft.put_chain(name, rules)
         #: By `namespace/name` of the Service.
         self.ports: dict[str, tuple[ServicePort, ...]] = {}
-        #: The same, without the external addresses that others have got.
+        #: Like `ports`, without the external IPs that other Services have won.
         self.served: dict[str, tuple[ServicePort, ...]] = {}
-        #: Who wants an external address, protocol and port. The first gets it.
+        #: The claims on each (external IP, protocol, port). The smallest wins.
         self._wishes: dict[tuple[str, str, int], set[ExternalIPClaim]] = {}
         self._users: Counter[str] = Counter()
         #: Verdicts by map, key and Service: a node port may still belong to two for a moment.
@@ -78,7 +78,7 @@ class ServiceRules:
         return before
 
     def _contend(self, name: str, before: Iterable[ServicePort], after: Iterable[ServicePort]) -> list[str]:
-        """Notes who wants which external address. Returns those that get or lose one by this, itself last."""
+        """Updates the external IP claims. Returns the Services that may win or lose an IP, this one last."""
         concerned: set[str] = set()
         for ports, change in ((before, set[ExternalIPClaim].discard), (after, set[ExternalIPClaim].add)):
             for port in ports:
@@ -86,10 +86,12 @@ class ServiceRules:
                     for address in addresses:
                         key = (address, port.protocol, port.port)
                         claimants = self._wishes.setdefault(key, set())
-                        concerned |= {one[2] for one in claimants and [min(claimants)]}
+                        if claimants:
+                            concerned.add(min(claimants)[2])
                         change(claimants, (is_chosen, port.created, name))
-                        concerned |= {one[2] for one in claimants and [min(claimants)]}
-                        if not claimants:
+                        if claimants:
+                            concerned.add(min(claimants)[2])
+                        else:
                             del self._wishes[key]
         return [*sorted(concerned - {name}), name]
 
@@ -124,7 +126,7 @@ class ServiceRules:
                 self._claim(where, key, name, None)
         for chain in before.chains:
             self._users[chain] -= 1
-            if not self._users[chain] and not chain.startswith(ruleset.BALANCE):  # others will have as many endpoints
+            if not self._users[chain] and not chain.startswith(ruleset.BALANCE):  # shared chains are kept for reuse
                 del self._users[chain]
                 draft.drop_chain(chain)
         for old_set in before.sets.keys() - after.sets.keys():

@@ -8,16 +8,14 @@ from kube_proxy.rules.desired_table import TableChange
 
 
 def update(change: TableChange, network: NetworkConfig, name: str = TABLE, is_whole: bool = False) -> str:
-    """Renders a table change as an nft script, "" if empty; its size depends only on the change. With `is_whole`, the
-    script replaces an existing table.
-    """
+    """Renders a table change as an nft script, "" if empty. With `is_full`, the script replaces an existing table."""
     table = f"{network.family} {name}"
     before = [f"add table {table}", f"delete table {table}", f"add table {table}"] if is_whole else []
     return "".join(f"{line}\n" for line in (*before, *steps(change, table)))
 
 
 def remove(network: NetworkConfig, name: str = TABLE) -> str:
-    """Deletes the table, for `--cleanup`; no error if it is absent."""
+    """Returns the nft script that deletes the table, without an error if it is absent."""
     table = f"{network.family} {name}"
     return f"add table {table}\ndelete table {table}\n"
 

@@ -13,7 +13,7 @@ def _part(data: bytes) -> str:
 
 
 def signature(content: str, identifier: str, secret: str) -> str:
-    """A JWS (HS256) without its payload, which the reader already has."""
+    """Returns the detached JWS (HS256) of `content`, signed with a bootstrap token."""
     header = _part(json.dumps({"alg": "HS256", "kid": identifier}, separators=(",", ":")).encode())
     signed = f"{header}.{_part(content.encode())}".encode()
     return f"{header}..{_part(hmac.new(secret.encode(), signed, hashlib.sha256).digest())}"

@@ -25,7 +25,7 @@ FINALIZER = "resource.kubernetes.io/delete-protection"
 POD_CLAIM = "resource.kubernetes.io/pod-claim-name"
 #: On a claim that the scheduler made for a pod's extended resources.
 EXTENDED = "resource.kubernetes.io/extended-resource-claim"
-#: Before the name of a class: the extended resource that stands for its devices, beside the one that it may name.
+#: The prefix of a DeviceClass's implicit extended resource, which exists in addition to `extendedResourceName`.
 CLASS_RESOURCE = "deviceclass.resource.kubernetes.io/"
 #: So many consumers may share a claim.
 MAX_CONSUMERS = 256
@@ -262,7 +262,7 @@ class DeviceTaintRule(Struct, frozen=True):
 
 
 class CounterUse(Struct, frozen=True):
-    """What a device takes of the counters that it shares with others, as amounts by their names."""
+    """The amounts that a device consumes from a shared counter set, by counter name."""
 
     counterSet: str = ""
     counters: dict[str, Obj] = {}
@@ -290,7 +290,7 @@ class Device(Struct, frozen=True):
     bindingFailureConditions: list[str] = []
 
     def attribute(self, driver: str, name: str) -> tuple[str, object] | None:
-        """Kind and value of an attribute, by its full name; in a driver's own domain, its devices may omit that."""
+        """Returns the type and value of an attribute by its qualified name. Devices may omit their driver's domain."""
         domain, _, own = name.rpartition("/")
         found = self.attributes.get(name) or (self.attributes.get(own) if domain == driver else None)
         return next(iter(found.items())) if found else None

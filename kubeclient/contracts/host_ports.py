@@ -11,7 +11,7 @@ PREFIX = "port.skiff.dev/"
 CHECK_REQUEST = "is it free?"
 FREE = "free"
 _USED = "used by "
-#: Characters of an answer, so that a Node's annotations have room for many.
+#: Limits the length of a response, so that many fit into a Node's annotations.
 MAX_RESPONSE_LENGTH = 128
 
 #: Protocol in lower case, and number.

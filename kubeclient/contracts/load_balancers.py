@@ -6,7 +6,7 @@ from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 
 #: The value of spec.loadBalancerClass for which the cluster itself gives addresses, as it does without a class.
 CLASS = "skiff.dev/load-balancer"
-#: An annotation of a Service with an address of the pool: the node that answers for the address.
+#: On a Service with an IP from the pool: the node that announces the IP.
 ANNOUNCING_NODE_ANNOTATION = "load-balancer.skiff.dev/node"
 MAX_ADDRESSES = 65536
 Address = IPv4Address | IPv6Address
@@ -23,7 +23,7 @@ class LoadBalancerIPPool:
         for first, last in self._ranges:
             self.sizes[f"IPv{first.version}"] += int(last) - int(first) + 1
         if (size := self.sizes.total()) > MAX_ADDRESSES:
-            raise ValueError(f"the pool has {size} addresses; {MAX_ADDRESSES} is the most")
+            raise ValueError(f"the pool has {size} addresses; the maximum is {MAX_ADDRESSES}")
 
     def of_family(self, family: str) -> Iterator[str]:
         """The addresses of `IPv4` or `IPv6`."""
@@ -51,9 +51,9 @@ def _range(part: str) -> tuple[Address, Address]:
         start, _, end = part.partition("-")
         first, last = ip_address(start.strip()), ip_address((end or start).strip())
         if first.version != last.version:
-            raise ValueError("its ends belong to different families")
+            raise ValueError("mixed IP families")
     except ValueError as error:
-        raise ValueError(f"{part!r} is no address, range FIRST-LAST or CIDR: {error}") from error
+        raise ValueError(f"{part!r} is not an IP address, range FIRST-LAST or CIDR: {error}") from error
     if int(last) < int(first):
         raise ValueError(f"{part!r} ends before it begins")
     return first, last

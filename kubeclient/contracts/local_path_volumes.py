@@ -20,9 +20,9 @@ STORAGE_CLASS = {
 }
 
 MAKE = "make"
-#: Remove the folder and its contents.
+#: Remove the directory and its contents.
 REMOVE = "remove"
-#: No pod has ever used the folder: remove it if it is empty, as it should be.
+#: No pod has used the directory: remove it only if it is empty.
 DISCARD = "discard"
 ORDERS = frozenset({MAKE, REMOVE, DISCARD})
 
@@ -30,7 +30,7 @@ GONE = "gone"
 _MADE = "made "
 _FAILED = "failed "
 
-#: `pvc-` and the claim's uid. Such a name cannot lead out of a folder.
+#: `pvc-` and the PVC's UID. Such a name allows no path traversal.
 VOLUME_NAME = re.compile(r"pvc-[0-9a-z]([-0-9a-z]{0,57}[0-9a-z])?")
 
 

@@ -109,7 +109,7 @@ class NginxAnnotations:
             cors=self._cors(),
         )
         self._plain = RouteRule(
-            backend_timeout=max(int(read(f"proxy-{one}-timeout", _SECONDS, "0")) for one in ("read", "send")),
+            backend_timeout=max(int(read(one, _SECONDS, "0")) for one in ("proxy-read-timeout", "proxy-send-timeout")),
             connect_timeout=int(read("proxy-connect-timeout", _SECONDS, "0")),
             cookie=read("session-cookie-name", _NAME, "INGRESSCOOKIE") if read("affinity", "cookie") else "",
         )
@@ -117,7 +117,7 @@ class NginxAnnotations:
         self._rewrite = re.sub(r"\$(\d)", r"\\\1", read("rewrite-target", r"/([\w./~!&'()*+,;=:@-]|\$\d)*"))
         self._always_to_https = self._boolean("force-ssl-redirect", if_invalid=True)
         self._to_https = self._boolean("ssl-redirect", is_nginx, if_invalid=is_nginx)
-        #: That of `RouteBackend`; "": the Service says it.
+        #: As in `RouteBackend`; if empty, the Service decides.
         self.protocol = _PROTOCOLS.get(read("backend-protocol", "|".join(_PROTOCOLS)), "")
         self.app_root = read("app-root", _PATH)
         aliases = server_aliases(given) if read("server-alias", _ALIASES) else []
@@ -125,7 +125,7 @@ class NginxAnnotations:
         if taken := hosts.intersection(aliases):
             self._refuse("server-alias", f"an Ingress has the host {', '.join(sorted(taken))}")
         self.canary = self._canary()
-        #: Codes for which a Service has the pages, and its name.
+        #: The status codes with custom error pages, and the Service that serves them.
         self.errors = tuple(map(int, self._words("custom-http-errors", r"[345]\d\d")))
         self.pages = read("default-backend", _HOST)
         if bool(self.errors) != bool(self.pages):
@@ -185,11 +185,14 @@ class NginxAnnotations:
         return replace(self._plain, path=path, kind=kind, filters=given, shares=shares)
 
     def _read(self, name: str, pattern: str, default: str = "", guards: bool = False) -> str:
-        """`guards`: it keeps requests away."""
+        """Returns an annotation's value if it matches `pattern`, else `default`.
+
+        With `fail_closed`, an invalid value closes the routes.
+        """
         self._known.add(PREFIX + name)
         text = self._given.get(PREFIX + name, "").strip()
         if text and not re.fullmatch(pattern, text, re.ASCII):
-            self._refuse(name, f"{text[:80]!r} is not possible, only {pattern or 'nothing'}", guards)
+            self._refuse(name, f"{text[:80]!r} is invalid; expected {pattern or 'nothing'}", guards)
             return default
         return text or default
 
@@ -218,9 +221,10 @@ class NginxAnnotations:
         self.is_closed |= guards
 
     def _redirect(self) -> Redirect | None:
-        """Nginx's variable for the request's path and query is possible after a host, and no other one."""
+        """Parses the redirect annotations. The only nginx variable supported is `$request_uri`, after the host."""
         code = int(self._read("permanent-redirect-code", "30[12378]", "301"))
-        lasting, passing = (self._read(f"{one}-redirect", _ADDRESS) for one in ("permanent", "temporal"))
+        lasting = self._read("permanent-redirect", _ADDRESS)
+        passing = self._read("temporal-redirect", _ADDRESS)
         address, code = (passing, 302) if passing else (lasting, code)
         if not address.endswith("$request_uri"):
             return Redirect(code, location=address) if address else None
@@ -232,7 +236,7 @@ class NginxAnnotations:
         methods = self._valid_entries("cors-allow-methods", "[A-Z]+", _METHODS)
         headers = self._valid_entries("cors-allow-headers", r"\*|[\w-]+", _HEADERS)
         exposed = self._valid_entries("cors-expose-headers", r"\*|[\w-]+")
-        # With nginx, browsers send no cookies if all origins are allowed. Our answers name the origin, so they would.
+        # With nginx, browsers send no cookies if all origins are allowed. Our responses echo the origin, so they would.
         trusts = self._boolean("cors-allow-credentials", default=True) and "*" not in origins
         age = int(self._read("cors-max-age", _NUMBER, "1728000"))
         is_wanted = self._boolean("enable-cors")
@@ -249,7 +253,7 @@ class NginxAnnotations:
         self._read("auth-tls-secret", "", guards=True)
         size = self._read("proxy-body-size", r"\d{1,9}[kmgKMG]?", "0").lower()
         if self._given.get(f"{PREFIX}backend-protocol", "").strip().startswith("GRPC"):
-            size = "0"  # nobody knows the length of its streams
+            size = "0"  # gRPC streams have no known length
         rate = int(self._read("limit-rps", _NUMBER, "0"))
         allowed = ranges.get("whitelist", ()) + ranges.get("allowlist", ())
         made = RouteAccessPolicy(
@@ -265,7 +269,7 @@ class NginxAnnotations:
         return made if made != RouteAccessPolicy() else None
 
     def _auth(self) -> AuthRequest | None:
-        """With `host` as it is given; who knows the Services and Ingresses finds out which application it is."""
+        """Parses `auth-url` and related annotations. The caller resolves `host` to a backend."""
         scheme, _, address = self._read("auth-url", _ASKED, guards=True).partition("://")
         host, _, path = address.partition("/")
         method = self._read("auth-method", "GET|HEAD|POST|PUT|DELETE", "GET")
@@ -280,7 +284,7 @@ class NginxAnnotations:
         return AuthRequest(host, f"/{path}", ABSENT, method, lower, signin) if address else None
 
     def _users(self) -> BasicAuthUsers | None:
-        """From a map of names and hashes, or from the file `auth` as htpasswd writes it."""
+        """Reads basic auth users from a Secret: a map of names to hashes, or an htpasswd file under the key `auth`."""
         namespace = self._key.partition("/")[0]
         name = self._read("auth-secret", rf"({namespace}/)?{_HOST}", guards=True).rpartition("/")[2]
         is_map = self._read("auth-secret-type", "auth-file|auth-map") == "auth-map"

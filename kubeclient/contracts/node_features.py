@@ -1,6 +1,6 @@
 """Newer features that a Node says it has, in `status.declaredFeatures` (KEP-5328).
 
-Without them, the apiserver refuses certain changes of running pods, and the scheduler puts no pod there that may
+Without them, the apiserver rejects certain changes of running pods, and the scheduler puts no pod there that may
 restart all of its containers: an older kubelet would ignore it.
 """
 

@@ -1,4 +1,4 @@
-"""Where requests from outside go, as the nodes' proxies read it: independent of the objects it is made from.
+"""The routing configuration of the nodes' ingress proxies, common to Ingresses and Gateways.
 
 The controllers for Ingresses and Gateways decide once for the cluster what is served, and publish the result in
 namespace `skiff-ingress`: one Secret for each Ingress or Gateway, since it contains private keys. Nodes may read this
@@ -28,7 +28,7 @@ TYPE = "skiff.dev/routes"
 HTTP_PORT, HTTPS_PORT = 10280, 10281
 #: Those for other ports of Gateways, and for all ports of a Gateway that has an address of its own.
 OTHER_PORTS = range(10282, 10800)
-#: An annotation of EndpointSlices for UDP: how often each endpoint counts, up to `ALL_SHARES` times.
+#: An annotation of EndpointSlices for UDP: the weight of each endpoint, up to `MAX_WEIGHT`.
 SHARES = "skiff.dev/shares"
 ALL_SHARES = 1000
 #: The largest document in JSON: a Secret can hold no more data.
@@ -47,7 +47,7 @@ class BackendTls(Struct, frozen=True, omit_defaults=True, order=True):
 
     host: str
     authorities: str = ""
-    #: PEM of the certificate and key that the proxy shows to the application.
+    #: The PEM client certificate and key that the proxy presents to the backend.
     client: str = ""
     names: tuple[str, ...] = ()
 
@@ -62,9 +62,9 @@ class RouteBackend(Struct, frozen=True, omit_defaults=True, order=True):
     tls: BackendTls | None = None
 
 
-#: For shares without a valid reference: requests get status 500.
+#: For an invalid backend reference: requests get status 500.
 INVALID_BACKEND = RouteBackend("", "")
-#: For paths of an Ingress whose Service does not exist: as a Service without endpoints, they answer with status 503.
+#: For Ingress paths whose Service does not exist: requests get status 503, as for a Service without endpoints.
 ABSENT = RouteBackend("", "", "absent")
 
 
@@ -95,7 +95,7 @@ class Redirect(Struct, frozen=True, omit_defaults=True):
     path: PathRewrite | None = None
     #: The whole address, instead of the parts above.
     location: str = ""
-    #: Requests that come with TLS are served.
+    #: Redirect only requests without TLS.
     only_plain: bool = False
 
 
@@ -146,14 +146,14 @@ def hash_milliseconds(line: str) -> float:
 class AuthRequest(Struct, frozen=True, omit_defaults=True):
     """External authentication: a subrequest to an auth service, whose 2xx response admits the request."""
 
-    #: `host` and `path` (with its query) are what the other application gets.
+    #: The host and path (with query) of the subrequest.
     host: str
     path: str
     backend: RouteBackend = ABSENT
     method: str = "GET"
-    #: Headers of its answer that the request gets; a client's own ones are removed.
+    #: Auth response headers to copy to the request; the client's own values are removed.
     headers: tuple[str, ...] = ()
-    #: Where clients go with status 401. It may have nginx's variables `$host`, `$scheme`, `$request_uri` and the like.
+    #: The redirect URL after a 401. It may contain nginx variables such as `$host`, `$scheme` and `$request_uri`.
     signin: str = ""
     #: The Service has not allowed this request, but it was configured before skiff required that.
     adopted: bool = False
@@ -162,15 +162,15 @@ class AuthRequest(Struct, frozen=True, omit_defaults=True):
 class RouteAccessPolicy(Struct, frozen=True, omit_defaults=True):
     """Which requests are served. The others get status 403 (addresses), 401 (users), 413 (body) or 429 (rate)."""
 
-    #: Ranges of clients' addresses, as `192.0.2.0/24`. Without `allowed` all others than `denied` come in.
+    #: Client CIDRs. If `allowed` is empty, every client not in `denied` is allowed.
     allowed: tuple[str, ...] = ()
     denied: tuple[str, ...] = ()
     users: BasicAuthUsers | None = None
     realm: str = ""
     auth: AuthRequest | None = None
-    #: Bytes; 0: any.
+    #: In bytes; 0 means unlimited.
     max_body: int = 0
-    #: Requests a second of one client, as the mean of five seconds. Rules with the same `group` count together.
+    #: Requests per second per client, averaged over five seconds. Rules with the same `group` share the limit.
     rate: int = 0
     group: str = ""
 
@@ -221,7 +221,7 @@ class RouteRule(Struct, frozen=True, omit_defaults=True):
     #: `prefix` (whole elements of a path), `exact`, `regex` (matches the whole path), or `start` (a regular expression
     #: for the path's beginning, in upper or lower case).
     kind: str = "prefix"
-    #: The path is for a method of gRPC alone. It ranks as `/`: after all that name a service, however short.
+    #: The path matches a gRPC method of any service. It ranks as `/`, after all rules that name a service.
     any_service: bool = False
     method: str = ""
     headers: tuple[ValueMatch, ...] = ()
@@ -233,7 +233,7 @@ class RouteRule(Struct, frozen=True, omit_defaults=True):
     request_timeout: float = 0.0
     backend_timeout: float = 0.0
     connect_timeout: float = 0.0
-    #: The name of a cookie that leads a client to the same endpoint again.
+    #: The name of the session affinity cookie.
     cookie: str = ""
     retry: Retry | None = None
     #: Set for rules with a wildcard or no host: they serve another namespace's host only if that trusts this one.

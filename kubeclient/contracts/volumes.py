@@ -134,7 +134,7 @@ class CsiVolume(Struct, frozen=True):
         return cls(driver, handle)
 
     def attachment(self, node: str) -> str:
-        """The name of its VolumeAttachment to this node, as everybody computes it."""
+        """Returns the name of the volume's VolumeAttachment for a node, as upstream computes it."""
         return f"csi-{hashlib.sha256(f'{self.volumeHandle}{self.driver}{node}'.encode()).hexdigest()}"
 
 
@@ -295,9 +295,9 @@ class AttributesClass(Struct, frozen=True):
 
 
 def mismatch(volume: PersistentVolume, claim: PersistentVolumeClaim, *, is_reserved: bool = False) -> str:
-    """Why the volume cannot serve the claim, in upstream's words; empty when it can.
+    """Returns upstream's message for why the PV cannot satisfy the PVC, or an empty string if it can.
 
-    `is_reserved`: a person has reserved it for this claim, so their classes may differ.
+    `is_reserved` means that the PV is pre-bound to this PVC, so their classes may differ.
     """
     if volume.metadata.deletionTimestamp is not None:
         return f'the volume is marked for deletion "{volume.metadata.name}"'

@@ -30,7 +30,7 @@ class InterfaceStats:
     dropped: int
 
 
-#: What was received and sent, by interface.
+#: (received, transmitted) counters by interface name.
 Links = Mapping[str, tuple[InterfaceStats, InterfaceStats]]
 
 
@@ -38,7 +38,7 @@ Links = Mapping[str, tuple[InterfaceStats, InterfaceStats]]
 class CgroupStats:
     """CPU, memory and disk I/O statistics of a cgroup. Unavailable values are 0."""
 
-    #: Intervals in which a CPU limit applied, and those in which it was reached.
+    #: CFS periods that have elapsed, and those in which the cgroup was throttled.
     periods: int = 0
     throttled_periods: int = 0
     throttled_seconds: float = 0.0
@@ -61,7 +61,7 @@ def read_counters(cgroups: CgroupManager, path: str, sys: Path = Path("/sys")) -
 
 
 def _read_v1(cgroups: CgroupManager, path: str, sys: Path) -> CgroupStats:
-    """cgroups of version 1."""
+    """Reads cgroup v1 statistics."""
     cpu, memory, blkio = (cgroups.folder(name, path) for name in ("cpu", "memory", "blkio"))
     times, used = read_pairs(cpu / "cpu.stat"), read_pairs(memory / "memory.stat")
     limit = read_number(memory / "memory.limit_in_bytes")
@@ -88,7 +88,7 @@ def _read_v1(cgroups: CgroupManager, path: str, sys: Path) -> CgroupStats:
 
 
 def _read_v2(cgroups: CgroupManager, path: str, sys: Path) -> CgroupStats:
-    """cgroups of version 2."""
+    """Reads cgroup v2 statistics."""
     directory = cgroups.folder("", path)
     times, used = read_pairs(directory / "cpu.stat"), read_pairs(directory / "memory.stat")
     quota, _, period = next(iter(read_lines(directory / "cpu.max")), "max 100000").partition(" ")
@@ -132,7 +132,7 @@ def first_process(cgroups: CgroupManager, path: str) -> int:
 
 
 def _named(disks: Mapping[str, DiskIoStats], sys: Path) -> dict[str, DiskIoStats]:
-    """Replaces the kernel's numbers of devices (8:0) by their paths."""
+    """Replaces major:minor device numbers (8:0) with device paths."""
     found = {}
     for number, counts in disks.items():
         facts = dict(

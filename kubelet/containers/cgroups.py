@@ -57,7 +57,7 @@ class CgroupManager:
     """Creates, reads and removes pod and QoS cgroups."""
 
     mount: Path = Path("/sys/fs/cgroup")
-    #: What burstable pods request, by path.
+    #: The CPU shares of Burstable pods, by cgroup path.
     requested: dict[str, int] = field(default_factory=dict, repr=False)
     _weighing: threading.Lock = field(default_factory=threading.Lock, repr=False, compare=False)
 
@@ -89,7 +89,7 @@ class CgroupManager:
         """
         used = self.memory_bytes(path)
         if limits.memory is not None and used > limits.memory:
-            log.warning("%s keeps its memory limit: it uses %d bytes, more than %d", path, used, limits.memory)
+            log.warning("not resizing cgroup %s: memory usage %d exceeds the new limit %d", path, used, limits.memory)
             return
         for controller, directory in self._directories(path):
             self._make(controller, directory)
@@ -164,7 +164,7 @@ class CgroupManager:
                     os.rmdir(cgroup_dir)
                 with contextlib.suppress(OSError):
                     listed = Path(cgroup_dir, "cgroup.procs").read_text().split() if kill else ()
-                    for pid in filter(None, map(int, listed)):  # 0 stands for those in other namespaces
+                    for pid in filter(None, map(int, listed)):  # 0: a process in another PID namespace
                         os.kill(pid, signal.SIGKILL)
         if path in self.requested:
             self._update_qos_shares(path)

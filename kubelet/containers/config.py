@@ -26,7 +26,7 @@ CONTAINER_NAME = "io.kubernetes.container.name"
 HASH = "io.kubernetes.container.hash"
 RESOURCES = "skiff.container.resources"
 SHARED_LIMITS = "skiff.pod.limits"
-#: The images of its volumes as JSON: volume -> id, which is a digest.
+#: The container's image volumes as JSON: volume name -> image ID (a digest).
 VOLUME_IMAGES = "skiff.container.volumeImages"
 DECIDED_AT = "skiff.container.decidedAt"
 RESTART_COUNT = "io.kubernetes.container.restartCount"
@@ -34,11 +34,11 @@ MESSAGE_PATH = "io.kubernetes.container.terminationMessagePath"
 MESSAGE_POLICY = "io.kubernetes.container.terminationMessagePolicy"
 MESSAGE_HOST_PATH = "skiff.container.terminationMessageHostPath"
 POD_GRACE = "io.kubernetes.pod.terminationGracePeriod"
-#: The parts of the pod's spec that stopping it needs when the API does not have it, as JSON.
+#: The pod spec fields, as JSON, needed to stop a pod that is no longer in the API.
 TERMINATION = "skiff.pod.termination"
 PORTS = "io.kubernetes.container.ports"
 
-#: The last parts of a log's path (of the pod, the container and the attempt). None of them may be a link.
+#: The number of trailing components of a log path (pod, container, attempt) that must not be symlinks.
 OWN_PARTS = 3
 
 
@@ -132,7 +132,7 @@ def container_config(
 
 
 def _termination_spec(pod: Pod) -> str:
-    """Returns the value of annotation TERMINATION; "" if the grace period is all there is to know."""
+    """Returns the value of TERMINATION_ANNOTATION; "" if the grace period is enough to stop the pod."""
     spec = pod.spec
     is_plain = not any(container.lifecycle or container.restartPolicy for container in pod.members)
     if is_plain and not spec.priority and spec.restartPolicy == "Always":

@@ -20,14 +20,14 @@ class NodeProperties:
     cpu_millis: int = 1000
     memory_bytes: int = 1 << 30
     storage_bytes: int = 1 << 30
-    #: What pods can use, as the Node says; empty until the node is known.
+    #: The Node's status.allocatable; empty until the Node has been fetched.
     allocatable: Mapping[str, Amount] = field(default_factory=dict)
     #: The sizes of huge pages that the kernel supports, e.g. 2Mi.
     page_sizes: tuple[str, ...] = ()
     cgroup_version: int = 1
-    #: What containers may use of the node's swap; None if the kernel cannot limit that.
+    #: The swap available to containers; None if the kernel cannot limit swap.
     swap_bytes: int | None = None
-    #: The directory with the node's own seccomp profiles.
+    #: The directory of Localhost seccomp profiles.
     seccomp_root: str = "/var/lib/kubelet/seccomp"
     #: Whether containers without a seccomp profile get RuntimeDefault instead of Unconfined.
     seccomp_default: bool = False
@@ -43,7 +43,7 @@ class ConfigObjects:
 
     config_maps: Mapping[str, Mapping[str, bytes] | None] = field(default_factory=dict)
     secrets: Mapping[str, Mapping[str, bytes] | None] = field(default_factory=dict)
-    #: Files with variables, by volume and path; None for an absent file.
+    #: Env file contents by (volume, path); None for a missing file.
     files: Mapping[tuple[str, str], bytes | None] = field(default_factory=dict)
 
 

@@ -53,7 +53,7 @@ def pod_resolver(pod: Pod, cluster_dns: tuple[str, ...], domain: str, host: Reso
     config = pod.spec.dnsConfig
     if config is not None:
         extra = [f"{one.name}:{one.value}" if one.value else one.name for one in config.options or ()]
-        options = {option.partition(":")[0]: option for option in (*base.options, *extra)}  # the pod's own come last
+        options = {option.partition(":")[0]: option for option in (*base.options, *extra)}  # the pod's take precedence
         base = ResolvConf(
             _unique((*base.servers, *(config.nameservers or ()))),
             _unique((*base.searches, *(config.searches or ()))),

@@ -1,6 +1,6 @@
-"""A container's environment: envFrom, env in order with $(NAME) expanded, then service variables not set yet.
+"""Builds a container's environment: envFrom, env in order with $(NAME) expanded, then unset Service variables.
 
-Values of the pod and its containers' resources (the downward API) are for files in volumes, too.
+The downward API resolvers here also serve downwardAPI volumes.
 """
 
 import json
@@ -26,7 +26,7 @@ def field_value(pod: Pod, ref: FieldRef, node: NodeProperties, pod_ips: tuple[st
     if subscript := _SUBSCRIPT.match(path):
         return tables[subscript[1]].get(subscript[2], "")
     if path in tables:
-        # As Go's %q writes them.
+        # Quoted like Go's %q.
         pairs = sorted(tables[path].items())
         return "\n".join(f"{key}={json.dumps(value, ensure_ascii=False)}" for key, value in pairs)
     ips = node.ips if pod.spec.hostNetwork else pod_ips
@@ -47,7 +47,7 @@ def field_value(pod: Pod, ref: FieldRef, node: NodeProperties, pod_ips: tuple[st
 
 
 def _default_limit(pod: Pod, resource: str, node: NodeProperties) -> Amount | None:
-    """What a container without a limit of its own can use: the pod's limit, or else what the node gives to pods."""
+    """Returns the effective limit of a container that sets none: the pod-level limit, or node allocatable."""
     shared = of(pod.spec.resources.limits, resource) if pod.spec.resources is not None else None
     if shared is not None and Quantity.parse(shared):
         return shared
@@ -74,10 +74,10 @@ def resource_value(pod: Pod, container: Container, ref: ResourceFieldRef, node: 
     return str(-(-number(amount or 0) // number(divisor)))
 
 
-#: The largest file with variables from another container (`fileKeyRef`, KEP-3721). No environment can hold more.
+#: The size limit of an env file (`fileKeyRef`, KEP-3721). No environment can hold more.
 MAX_BYTES = 1 << 20
 
-# Possessive, so that no file makes them slow.
+# Possessive quantifiers prevent catastrophic backtracking.
 _NOTHING = re.compile(r"[ \t]*+(?:#[^\n]*+)?(?:\n|\Z)")
 _ASSIGNMENT = re.compile(r"[ \t]*+([^=\n]++)(?<![ \t])='([^']*+)'[ \t]*+(?:#[^\n]*+)?(?:\n|\Z)")
 _EMPTY = re.compile(r"[ \t]*+([^=\n]++)(?<![ \t])=[ \t][^\n]*+(?:\n|\Z)")
@@ -91,9 +91,14 @@ class Service(Struct, frozen=True):
 
 def expand(text: str, values: Mapping[str, str], *, strict: bool = False) -> str:
     """Expands $(NAME); $$ is an escaped $. Unknown names stay as written, or raise KeyError if `strict`."""
-    return _REFERENCE.sub(
-        lambda found: "$" if found[1] is None else values[found[1]] if strict else values.get(found[1], found[0]), text
-    )
+
+    def substitute(match: re.Match[str]) -> str:
+        name = match[1]
+        if name is None:
+            return "$"
+        return values[name] if strict else values.get(name, match[0])
+
+    return _REFERENCE.sub(substitute, text)
 
 
 class EnvFileError(ValueError):
@@ -101,7 +106,7 @@ class EnvFileError(ValueError):
 
 
 def read_variable(text: str, name: str) -> str:
-    """Returns the value that the file gives to `name`; "" if it gives none.
+    """Returns the value of variable `name` in an env file; "" if it is not set.
 
     Lines have the form NAME='value'. A value is taken literally and may have several lines. With a blank after the
     equals sign the value is empty, as in a shell. Nothing after the variable is read. Raises EnvFileError.
@@ -112,7 +117,7 @@ def read_variable(text: str, name: str) -> str:
         found = _NOTHING.match(text, position) or _ASSIGNMENT.match(text, position) or _EMPTY.match(text, position)
         if found is None:
             line = text.count("\n", 0, position) + 1
-            raise EnvFileError(f"line {line} is not like NAME='value'")
+            raise EnvFileError(f"line {line} does not match NAME='value'")
         if found.re is not _NOTHING and found[1] == name:
             return found[2] if found.re is _ASSIGNMENT else ""
         position = found.end()
@@ -184,7 +189,7 @@ def _key(pod: Pod, kind: str, ref: KeyRef, table: Mapping[str, Mapping[str, byte
 
 
 def _from_file(ref: FileKeyRef, objects: ConfigObjects) -> str | None:
-    """None for an optional variable that is not there. An empty value counts as none, as with upstream's kubelet."""
+    """Resolves a fileKeyRef; None if it is optional and missing. An empty value counts as missing, as upstream."""
     content = objects.files.get((ref.volumeName, ref.path))
     try:
         value = read_variable(content.decode(errors="replace"), ref.key) if content is not None else ""
@@ -226,7 +231,7 @@ def _one_service(service: Service) -> dict[str, str]:
     for port in ports:
         protocol = port.protocol.lower() or "tcp"
         url = f"{protocol}://{authority(host, port.port)}"
-        out.setdefault(f"{prefix}_PORT", url)  # that of the first port
+        out.setdefault(f"{prefix}_PORT", url)  # the first port wins
         stem = f"{prefix}_PORT_{port.port}_{protocol.upper()}"
         out |= {stem: url, f"{stem}_PROTO": protocol, f"{stem}_PORT": str(port.port), f"{stem}_ADDR": host}
     return out

@@ -52,10 +52,10 @@ def oom_score_adj(pod: Pod, container: Container, node_memory: int) -> int:
         return 1000
     members = [container, *pod.spec.containers]
     request, *others = (whole(of(one.resources.requests, "memory") or 0) for one in members)
-    if container.is_sidecar:  # it does not end before all that it serves
+    if container.is_sidecar:  # must not be OOM-killed before the regular containers
         request = max(request, min(others))
     if pod.spec.resources is not None and (pod_request := of(pod.spec.resources.requests, "memory")) is not None:
-        # What the pod as a whole requests beyond its containers' requests is for each of them (KEP-2837).
+        # The pod-level request beyond the containers' requests is split evenly among them (KEP-2837).
         request += (whole(pod_request) - whole(str(_aggregate(pod, "requests").get("memory", 0)))) // len(pod.members)
     return min(999, max(3, 1000 - 1000 * request // max(1, node_memory)))
 
@@ -91,7 +91,7 @@ def container_resources(pod: Pod, container: Container, node: NodeProperties) ->
     for size in node.page_sizes:  # without a request the limit is 0
         limit = whole(of(limits, f"hugepages-{size}") or 0)
         out.hugepage_limits.add(page_size=f"{size.removesuffix('i')}B", limit=limit)
-    if node.cgroup_version == 2:  # without memory, the container ends as a whole instead of losing one process
+    if node.cgroup_version == 2:  # an OOM kill hits the whole container instead of a single process
         out.unified["memory.oom.group"] = "1"
     if node.swap_bytes is not None:
         out.unified["memory.swap.max"] = str(swap_limit(pod, container, node))
@@ -105,7 +105,7 @@ def resources_text(container: Container) -> str:
 
 
 def parsed_resources(text: str) -> dict[str, dict[str, str]]:
-    """Parses the output of `resources_text` into the `resources` field of a container status."""
+    """Parses the output of `serialize_resources` into the `resources` field of a container status."""
     requests, limits = json.loads(text)
     return {name: table for name, table in (("limits", limits), ("requests", requests)) if table}
 
@@ -158,7 +158,7 @@ def pod_total(pod: Pod, field: Literal["limits", "requests"]) -> ResourceList:
     if spec.resources is not None:
         total.update(amounts(getattr(spec.resources, field)))
     overhead = amounts(spec.overhead)
-    # Without a limit, there is nothing that the overhead would have to fit into.
+    # Overhead is added only to limits that are set.
     add(total, {name: more for name, more in overhead.items() if field == "requests" or total.get(name)})
     return total
 

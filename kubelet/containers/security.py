@@ -120,7 +120,7 @@ def sandbox_security(pod: Pod) -> cri.LinuxSandboxSecurityContext:
 
 def _apparmor_profile(pod: Pod, container: Container) -> Profile | None:
     own = container.securityContext.appArmorProfile if container.securityContext is not None else None
-    # The apiserver makes a field of the annotation, but static pods do not pass through it.
+    # The apiserver converts the annotation to the field, but static pods bypass the apiserver.
     kind, _, name = (pod.metadata.annotations or {}).get(APPARMOR + container.name, "").partition("/")
     if own is None and kind in _APPARMOR_TYPES:
         own = Profile(type=_APPARMOR_TYPES[kind], localhostProfile=name if kind == "localhost" else None)

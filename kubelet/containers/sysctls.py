@@ -30,8 +30,15 @@ _SAFE: dict[str, tuple[int, int]] = {
 
 _IPC_NAMES = {
     "kernel.sem",
-    *(f"kernel.shm{end}" for end in ("", "all", "max", "mni", "_rmid_forced")),
-    *(f"kernel.msg{end}" for end in ("", "max", "mnb", "mni")),
+    "kernel.shm",
+    "kernel.shmall",
+    "kernel.shmmax",
+    "kernel.shmmni",
+    "kernel.shm_rmid_forced",
+    "kernel.msg",
+    "kernel.msgmax",
+    "kernel.msgmnb",
+    "kernel.msgmni",
 }
 _SEGMENT = "[a-z0-9]([-_a-z0-9]*[a-z0-9])?"
 _PATTERN = re.compile(rf"({_SEGMENT}[./])*([a-z0-9][-_a-z0-9]*)?[a-z0-9*]")
@@ -70,7 +77,7 @@ def allowed_sysctls(kernel: str, unsafe: Sequence[str] = ()) -> AllowedSysctls:
     prefixes: dict[str, str] = {}
     for pattern in unsafe:
         if len(pattern) > _MAX_LENGTH or not _PATTERN.fullmatch(pattern):
-            raise ValueError(f"--allowed-unsafe-sysctls: {pattern!r} is no kernel parameter, nor the beginning of one")
+            raise ValueError(f"--allowed-unsafe-sysctls: {pattern!r} is not a valid sysctl name or pattern")
         name, star, _ = normalized(pattern).partition("*")
         if not _namespace(name):
             raise ValueError(f"--allowed-unsafe-sysctls: {pattern!r} is not known to be namespaced")
@@ -85,7 +92,7 @@ def normalized(name: str) -> str:
 
 
 def _namespace(name: str) -> str:
-    """Net or IPC; "" if the parameter applies to the whole host."""
+    """Returns the sysctl's namespace, "Net" or "IPC"; "" if it is not namespaced."""
     if name.startswith("net."):
         return "Net"
     return "IPC" if name in _IPC_NAMES or name.startswith("fs.mqueue.") else ""

@@ -10,15 +10,15 @@ from kubelet.containers.config_inputs import ConfigError
 from skiff_pb.cri import runtime_pb2 as cri
 
 LENGTH = 65536
-#: All but those of the host and the last, which the kernel rejects. /etc/subuid and /etc/subgid may give the user
-#: `kubelet` others.
+#: (first ID, count): all IDs except the host's range and the last range, which the kernel rejects. Entries for user
+#: `kubelet` in /etc/subuid and /etc/subgid override it.
 DEFAULT = (LENGTH, 2**32 - 2 * LENGTH)
 
 
 def allocate_user_namespace(pods: Path, uid: str, etc: Path = Path("/etc")) -> cri.UserNamespace:
     """Returns the pod's exclusive ID mapping, allocating it on first use.
 
-    It is persisted in the pod's directory under `pods`. Raises ConfigError.
+    It is persisted in the pod's directory under `pods_dir`. Raises ConfigError.
     """
     # After a power cut, a file may be empty; its pod has no containers then.
     taken = {file.parent.name: int(text) for file in pods.glob("*/userns") if (text := file.read_text()).isdecimal()}
@@ -31,7 +31,7 @@ def allocate_user_namespace(pods: Path, uid: str, etc: Path = Path("/etc")) -> c
         free = tuple(set(range(first, first + count - LENGTH + 1, LENGTH)).difference(taken.values()))
         if not free:
             raise ConfigError("could not find an empty slot to allocate a user namespace")
-        taken[uid] = secrets.choice(free)  # rarely one that a pod has just left, or has on another node
+        taken[uid] = secrets.choice(free)  # random, so reuse on this or another node is unlikely
         (pods / uid).mkdir(parents=True, exist_ok=True)
         (pods / uid / "userns").write_text(str(taken[uid]))
     ids = [cri.IDMapping(container_id=0, host_id=taken[uid], length=LENGTH)]

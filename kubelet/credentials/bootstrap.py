@@ -1,4 +1,4 @@
-"""Gets the node's first certificate with a bootstrap token, and renews certificates."""
+"""TLS bootstrapping and rotation of the kubelet's client and serving certificates."""
 
 import asyncio
 import logging
@@ -46,7 +46,7 @@ async def ensure_identity(settings: KubeletSettings, clock: Clock) -> KubeConfig
 
 
 async def _with_token(settings: KubeletSettings, clock: Clock) -> KeyPair:
-    """Reads the file each time: somebody may put a new token there."""
+    """Requests a client certificate. Reloads the bootstrap kubeconfig each time, as its token may be replaced."""
     assert settings.bootstrap_kubeconfig is not None
     async with RestClient(KubeConfig.load(settings.bootstrap_kubeconfig), "kubelet", clock) as client:
         return await request_certificate(client, clock, client_subject(settings.hostname))
@@ -58,13 +58,13 @@ async def _until_obtained(ask: Callable[[], Awaitable[KeyPair]], clock: Clock, k
             return await ask()
         except failures(CertificateRequestError, KubeConfigError) as error:
             metrics.RENEWAL_ERRORS[kind].add()
-            log.warning("no %s certificate yet, asking again in %.0f s: %s", kind, retry, error)
+            log.warning("failed to get a %s certificate, retrying in %.0f s: %s", kind, retry, error)
             await clock.sleep(retry)
 
 
 async def _until(moment: float, clock: Clock) -> None:
     while (left := moment - clock.now()) > 0:
-        await clock.sleep(min(left, 60.0))  # the clock may be set, and the host may sleep
+        await clock.sleep(min(left, 60.0))  # the clock may jump, or the host may suspend
 
 
 async def rotate_client(
@@ -74,13 +74,13 @@ async def rotate_client(
     pem = settings.cert_dir / certificate_files.CLIENT
 
     async def ask() -> KeyPair:
-        if await asyncio.to_thread(certificate_files.read, pem, clock.now()) is None:  # it has ended after all
+        if await asyncio.to_thread(certificate_files.read, pem, clock.now()) is None:  # already expired
             return await _with_token(settings, clock)
         return await request_certificate(api, clock, client_subject(settings.hostname))
 
     while True:
         if (pair := await asyncio.to_thread(certificate_files.read, pem, clock.now())) is None:
-            await clock.sleep(SERVER_RETRY)  # the clock may be ahead, and be set right
+            await clock.sleep(SERVER_RETRY)  # the clock may be ahead and get corrected
             pair = await asyncio.to_thread(certificate_files.read, pem, clock.now())
         if pair is not None:
             await _until(certificate_files.renewal_time(pair, rng), clock)
@@ -101,7 +101,7 @@ class ServingCertificate:
         self.key = settings.tls_private_key_file or settings.cert_dir / "kubelet.key"
 
     def prepare(self, ips: Sequence[str]) -> None:
-        """Makes sure that there is a certificate. Blocks: run it on another thread."""
+        """Ensures that a serving certificate exists. Blocking: run it in a thread."""
         if self._settings.tls_cert_file is not None:
             return
         kept = certificate_files.read(self._settings.cert_dir / certificate_files.SERVER, self._clock.now())
@@ -124,4 +124,4 @@ class ServingCertificate:
                 lambda: request_certificate(api, clock, serving_subject(node, ips())), clock, "server", SERVER_RETRY
             )
             await asyncio.to_thread(pair.write, self.certificate, self.key)
-            await asyncio.to_thread(certificate_files.write, path, pair)  # last, since this file says that it is done
+            await asyncio.to_thread(certificate_files.write, path, pair)  # last: this file marks completion

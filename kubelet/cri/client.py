@@ -24,14 +24,14 @@ PULL_TIMEOUT = 3600.0
 
 
 class CriError(RpcError):
-    """A CRI call failed. Users see the text."""
+    """A CRI call failed. The message is shown to users."""
 
     def __str__(self) -> str:
         return self.told
 
 
 class CriClient:
-    """Both services of CRI; the image service may have an endpoint of its own. Raises `CriError`."""
+    """A client for the CRI runtime and image services, which may have separate endpoints. Raises `CriError`."""
 
     def __init__(self, runtime: Http2Channel, image: Http2Channel | None = None) -> None:
         self._runtime = runtime
@@ -87,8 +87,9 @@ class CriClient:
         return list((await self._call("ListPodSandbox", cri.ListPodSandboxRequest(filter=chosen))).items)
 
     async def sandbox_status(self, sandbox_id: str) -> cri.PodSandboxStatusResponse:
-        """Calls PodSandboxStatus. A response with a timestamp includes all container statuses; not all runtimes do
-        that.
+        """Calls PodSandboxStatus.
+
+        A response with a timestamp includes all container statuses; not all runtimes support that.
         """
         request = cri.PodSandboxStatusRequest(pod_sandbox_id=sandbox_id)
         return await self._call("PodSandboxStatus", request)
@@ -184,7 +185,7 @@ class CriClient:
             await self._image.close()
 
 
-#: Methods that upstream's metrics do not call by their own name.
+#: Upstream's metric labels for methods where the label is not the method name in snake case.
 _OPERATIONS = {
     "RunPodSandbox": "run_podsandbox",
     "StopPodSandbox": "stop_podsandbox",

@@ -15,7 +15,7 @@ from skiff_pb.cri import runtime_pb2 as cri
 MESSAGE_LIMIT = 4096
 LOG_MESSAGE_LIMIT = 2048
 LOG_MESSAGE_LINES = 80
-#: Contains so many lines, or so much of them, with their times; a single line may have 16 KiB.
+#: How much of the log's tail is read for a termination message, including timestamps. A line may be 16 KiB long.
 LOG_BYTES = 32 << 10
 
 _STATES = {
@@ -39,11 +39,11 @@ async def observe_pod(runtime: CriClient, uid: str) -> RuntimePod:
         containers += [_container(status, item.id) for status in response.containers_statuses]
         is_complete = is_complete and response.timestamp != 0
     if not (sandboxes and is_complete):
-        # The runtime does not tell them with their sandbox, or they have lost theirs.
+        # The runtime does not include container statuses in the sandbox status, or the sandbox is gone.
         listed = await runtime.list_containers(uid)
         pairs = [(one.pod_sandbox_id, await ignore_missing(runtime.container_status(one.id))) for one in listed]
         containers = [_container(status, sandbox_id) for sandbox_id, status in pairs if status is not None]
-    # By number first: the clock may have been set back between two attempts.
+    # Sort by attempt first: the clock may have been set back between two attempts.
     sandboxes.sort(key=lambda s: (s.attempt, s.created_at), reverse=True)
     containers.sort(key=lambda c: (c.attempt, c.created_at), reverse=True)
     return RuntimePod(uid, tuple(sandboxes), tuple(containers))
@@ -55,9 +55,9 @@ def with_lost_containers(seen: RuntimePod, status: Obj) -> RuntimePod:
     They count as exited, so that nothing runs twice under restartPolicy Never and restart counts continue.
     """
     lost = []
-    for container_status in [
-        one for key, listed in status.items() if key.lower().endswith("containerstatuses") for one in listed
-    ]:
+    fields = ("initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses")
+    container_statuses = [entry for field, entries in status.items() if field in fields for entry in entries]
+    for container_status in container_statuses:
         state = container_status["state"]
         last = (
             state.get("running")
@@ -131,7 +131,7 @@ def _container(status: cri.ContainerStatus, sandbox_id: str) -> RuntimeContainer
 
 
 def _message(status: cri.ContainerStatus) -> str:
-    """The container's termination message if it has written one, otherwise the runtime's."""
+    """Returns the runtime's message joined with the container's termination message, if any."""
     host_path = status.annotations.get(labels.MESSAGE_HOST_PATH, "")
     message = _tail(Path(host_path), MESSAGE_LIMIT) if host_path else ""
     fall_back = status.annotations.get(labels.MESSAGE_POLICY) == "FallbackToLogsOnError"

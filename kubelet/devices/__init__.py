@@ -1,1 +1,1 @@
-"""Devices of ResourceClaims (dynamic resource allocation, KEP-4381): their drivers on this node, and what pods use."""
+"""Device management: device plugins, dynamic resource allocation (DRA, KEP-4381), CPU and topology managers."""

@@ -1,6 +1,6 @@
-"""Which CPUs a container gets for itself: the CPU manager's policy `static` (upstream: pkg/kubelet/cm/cpumanager).
+"""The CPU manager's `static` policy. Upstream: pkg/kubelet/cm/cpumanager.
 
-Containers of Guaranteed pods that request whole CPUs have them alone. All others share the rest, with the system.
+Containers of Guaranteed pods with integer CPU requests get exclusive CPUs. All others share the rest with the system.
 """
 
 import math
@@ -23,7 +23,7 @@ CPUS = Path("/sys/devices/system/cpu")
 class CpuLocation(NamedTuple):
     node: int
     socket: int
-    #: The lowest number of the core's CPUs.
+    #: The lowest CPU ID of the core.
     core: int
 
 
@@ -32,7 +32,7 @@ class CpuTopology:
     """The machine's CPUs, as configured by the `--cpu-manager-…` flags. Empty under policy `none`."""
 
     by_number: Mapping[int, CpuLocation]
-    #: No container gets them for itself.
+    #: CPUs that are never allocated exclusively.
     reserved: frozenset[int] = frozenset()
 
     @cached_property
@@ -51,7 +51,10 @@ class CpuTopology:
         return request // 1000 if is_alone and qos_class(pod) == "Guaranteed" else 0
 
     def choose(self, names: Collection[str], count: int, near: int | None) -> set[str]:
-        """Selects `count` of the free CPUs `names`, preferring the NUMA nodes in bitmask `near`. Raises DeviceError."""
+        """Selects `count` of the free `cpu_ids`, preferring the NUMA nodes in bitmask `affinity`.
+
+        Raises DeviceError.
+        """
         free = {int(name) for name in names}
         if count > len(free):
             text = f"not enough cpus available to satisfy request: requested={count}, available={len(free)}"
@@ -67,7 +70,7 @@ def take_by_topology(cpus: Mapping[int, CpuLocation], free: Collection[int], cou
     At each level, the unit with the fewest free CPUs comes first.
     """
     nodes, sockets = (len({place[level] for place in cpus.values()}) for level in (0, 1))
-    #: From the largest part of the machine to the CPU.
+    #: Each CPU's position in the topology, from the largest unit down.
     paths = {
         cpu: (one.node, one.socket, one.core, cpu) if sockets >= nodes else (one.socket, one.node, one.core, cpu)
         for cpu, one in cpus.items()
@@ -98,7 +101,7 @@ def from_flags(policy: str, reserved: Collection[int], amount: str, folder: Path
         return CpuTopology({})
     if not millis(amount):
         raise ValueError(
-            "--cpu-manager-policy: static needs CPUs for the system: give --reserved-cpus, or cpu in --system-reserved"
+            "--cpu-manager-policy: static requires reserved CPUs: set --reserved-cpus, or cpu in --system-reserved"
         )
     places = {cpu: _place(folder / f"cpu{cpu}") for cpu in sorted(os.sched_getaffinity(0))}
     chosen = set(reserved) or take_by_topology(places, places, math.ceil(millis(amount) / 1000))

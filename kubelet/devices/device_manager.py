@@ -24,7 +24,7 @@ from skiff_pb.cri import runtime_pb2 as cri
 from skiff_pb.deviceplugin import v1beta1_pb2 as api
 
 log = logging.getLogger(__name__)
-#: In upstream's format, which some monitoring reads.
+#: Uses upstream's format, which some monitoring agents read.
 FILE = "kubelet_internal_checkpoint"
 CPU_FILE = "cpu_manager_state"
 CPU = "cpu"
@@ -66,8 +66,10 @@ class DeviceManager:
         topology: TopologyManager,
         cpus: CpuTopology,
     ) -> None:
-        """`changed`: devices have come, gone, or changed their health; it gets the uids of pods that have such ones, or
-        None if all pods have other CPUs.
+        """Loads the checkpoint.
+
+        `on_change` is called when devices appear, disappear or change health, with the UIDs of the affected pods, or
+        with None if the shared CPU pool has changed.
         """
         directory = root / "device-plugins"
         self._file, self._cpu_file = directory / FILE, root / CPU_FILE
@@ -77,16 +79,16 @@ class DeviceManager:
         except FileNotFoundError:
             kept = _CheckpointData()
         except msgspec.MsgspecError as error:  # it must not keep other pods from running
-            log.error("%s is damaged, pods may get devices that others have: %s", self._file, error)
+            log.error("checkpoint %s is corrupt, devices may be allocated twice: %s", self._file, error)
             kept = _CheckpointData()
         there = self.cpus.places.keys()
-        #: By the pod's uid, the container's name and the resource.
+        #: Keyed by (pod UID, container name, resource).
         self._allocated = {
             (one.pod, one.container, one.resource): one
             for one in kept.entries or ()
             if one.resource != CPU or there >= set(one.ids)
         }
-        #: Also if containers had only some of the CPUs before a restart without the policy: now they get all.
+        #: Also true after a restart that disabled the static policy, so that cpusets are reset to all CPUs.
         self._pins = bool(there) or self._cpu_file.exists()
         self.plugins = DevicePlugins(directory, kept.registered or (), clock, self._plugin_changed)
         self._turns: dict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
@@ -103,14 +105,14 @@ class DeviceManager:
         async with self._saving:
             healthy = {name: sorted(one.healthy) for name, one in self.plugins.by_resource.items()}
             text = msgspec.json.encode(_Checkpoint(_CheckpointData(list(self._allocated.values()), healthy)))
-            await to_thread_shielded(write_private, self._file, text)  # a pod's round may be interrupted
+            await to_thread_shielded(write_private, self._file, text)  # a pod sync may be cancelled
             if self.cpus.places:
                 await to_thread_shielded(write_private, self._cpu_file, msgspec.json.encode(self._cpu_state()))
             else:
                 self._cpu_file.unlink(missing_ok=True)
 
     def _cpu_state(self) -> Obj:
-        """For people and programs that know upstream's file."""
+        """Returns the content of cpu_manager_state in upstream's format, for external tools."""
         entries: dict[str, dict[str, str]] = defaultdict(dict)
         for pod, container, resource in self._allocated:
             if resource == CPU:
@@ -138,15 +140,15 @@ class DeviceManager:
     def pin(self, pod: Pod, container: Container, limits: cri.LinuxContainerResources) -> None:
         limits.cpuset_cpus = self.cpuset(pod, container)
         if self.cpus_of(pod.uid, container.name):
-            limits.cpu_quota = -1  # it cannot take more than its own
+            limits.cpu_quota = -1  # exclusive CPUs need no CFS quota
 
     async def allocate(self, pod: Pod) -> None:
-        """Gives all containers of a pod their devices. Raises DeviceError; then nothing has changed."""
-        async with nullcontext() if self._topology.policy == "none" else self._turns[""]:  # hints stay true so long
+        """Allocates devices to all containers of a pod. Rolls back and raises DeviceError on failure."""
+        async with nullcontext() if self._topology.policy == "none" else self._turns[""]:  # keeps topology hints valid
             await self._allocate_all(pod)
 
     async def _allocate_all(self, pod: Pod) -> None:
-        #: By resource: what init containers had, which are over when the next container starts.
+        #: Devices of init containers by resource, which later containers can reuse.
         free_again: dict[str, set[str]] = defaultdict(set)
         before = set(self._allocated)
         wanted = {one.name: dict(self._wanted(pod, one)) for one in pod.members}
@@ -171,7 +173,7 @@ class DeviceManager:
     def _near(
         self, pod: Pod, containers: Collection[str], wanted: Mapping[str, int], free_again: Mapping[str, set[str]]
     ) -> int | None:
-        """The NUMA nodes near to which these containers get their devices. Raises TopologyError."""
+        """Returns the NUMA bitmask to align these containers' devices to; None for any. Raises TopologyError."""
         if self._topology.policy == "none":
             return None
         hints = []
@@ -181,16 +183,20 @@ class DeviceManager:
             own = {name for one in given if one.pod == pod.uid and one.container in containers for name in one.ids}
             free = plugin.healthy - {name for one in given for name in one.ids}
             again = free_again.get(resource, set()) if not own else set()
-            available = free if not own else own if len(own) == count else set()
+            if not own:
+                available = free
+            else:
+                available = own if len(own) == count else set()
             found = hints_for(plugin.places, available, again, count, self._topology.nodes)
-            hints += [] if found is None else [found]
+            if found is not None:
+                hints.append(found)
         near, preferred = self._topology.merge(hints)
         if not preferred and self._topology.policy != "best-effort":
             raise TopologyError("Resources cannot be allocated with Topology locality")
         return near
 
     def _wanted(self, pod: Pod, container: Container) -> Iterator[tuple[str, int]]:
-        """The resources of plugins, without those that a ResourceClaim provides."""
+        """Yields (resource, count) for exclusive CPUs and device plugin resources that no ResourceClaim provides."""
         for resource, amount in (container.resources.limits or {}).items():
             is_own = resource in self.plugins.by_resource and (container.name, resource) not in pod.claimed
             if is_own and (count := whole(amount)):
@@ -215,7 +221,7 @@ class DeviceManager:
             raise DeviceError(f"no healthy devices present; cannot allocate unhealthy devices {resource}")
         others = [one for one in self._allocated.values() if one.resource == resource]
         taken = {name for one in others for name in one.ids}
-        lasting = {(pod.uid, one.name) for one in pod.lasting}  # they may have taken over some already
+        lasting = {(pod.uid, one.name) for one in pod.lasting}  # they may already have reused some
         in_use = {name for one in others if (one.pod, one.container) in lasting for name in one.ids}
         chosen = sorted((free_again - in_use) & plugin.healthy)[:count]
         free = sorted(plugin.healthy - taken)
@@ -224,7 +230,7 @@ class DeviceManager:
             raise DeviceError(f"requested number of devices unavailable for {resource}. {numbers}")
         if near is not None:
             aligned = [name for name in free if plugin.places[name] & near]
-            if missing >= len(aligned):  # all of them, and others only for what they are too few
+            if missing >= len(aligned):  # take all aligned devices, and fill up with unaligned ones
                 chosen, missing, free = chosen + aligned, missing - len(aligned), sorted({*free}.difference(aligned))
             else:
                 free = aligned
@@ -245,7 +251,7 @@ class DeviceManager:
         request = api.AllocateRequest(container_requests=[api.Devices(devices_ids=chosen)])
         response = await plugin.call("Allocate", request)
         if not response.container_responses:
-            raise DeviceError(f"the device plugin of {resource} has answered for no container")
+            raise DeviceError(f"the device plugin of {resource} returned no container responses")
         found = response.container_responses[0].SerializeToString()
         self._allocated[key] = DeviceAllocation(pod.uid, container.name, resource, places, found)
         await self.save()
@@ -255,7 +261,7 @@ class DeviceManager:
         """Returns the plugins' merged Allocate responses. Call it before each container start. Raises DeviceError."""
         needs = api.ContainerAllocateResponse()
         for resource, _ in self._wanted(pod, container):
-            await self.save()  # it may have failed at admission, and the next kubelet would give them to others
+            await self.save()  # may have failed at admission; a restart would then reallocate the devices
             if resource == CPU:
                 await self.allocate(pod)  # if the pod is older than the policy
                 continue

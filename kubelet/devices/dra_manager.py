@@ -32,9 +32,9 @@ log = logging.getLogger(__name__)
 
 FILE = "claimed_devices.json"
 _PLUGIN = dra.DESCRIPTOR.services_by_name["DRAPlugin"]
-#: By the names that drivers register.
+#: gRPC services by the version name that drivers register.
 SERVICES = {"v1.DRAPlugin": _PLUGIN, "v1beta1.DRAPlugin": renamed(_PLUGIN, "k8s.io.kubelet.pkg.apis.dra.v1beta1")}
-#: Seconds for a call.
+#: The timeout of a gRPC call, in seconds.
 TIMEOUT = 45.0
 #: Seconds for which a driver may be unregistered, e.g. during a restart.
 DRIVER_GRACE_SECONDS = 30.0
@@ -72,7 +72,8 @@ class DraDriverRegistry:
         self.health = DeviceHealth(clock, health_changed)
         #: By the socket that registered them, oldest first. During an update, a driver has two.
         self._by_socket: dict[str, DraDriver] = {}
-        #: When the slices of unregistered drivers are deleted. Those of before the kubelet's start are, too ("").
+        #: Deadlines for deleting the ResourceSlices of unregistered drivers. "" covers drivers from before the kubelet
+        #: started.
         self._doomed: dict[str, float] = {"": clock.monotonic()}
 
     def arrived(self, socket: str, info: registration.PluginInfo) -> str:
@@ -84,7 +85,7 @@ class DraDriverRegistry:
         self._by_socket[socket] = DraDriver(info.name, info.endpoint or socket, chosen)
         self._doomed.pop(info.name, None)
         self.health.follow(info.name, info.endpoint or socket, info.supported_versions)
-        log.info("device driver %s is registered", info.name)
+        log.info("registered DRA driver %s", info.name)
         return ""
 
     def left(self, socket: str) -> None:
@@ -92,7 +93,7 @@ class DraDriverRegistry:
         if driver is not None:
             self.health.leave(driver.socket)
         if driver is not None and all(other.name != driver.name for other in self._by_socket.values()):
-            log.info("device driver %s is gone", driver.name)
+            log.info("unregistered DRA driver %s", driver.name)
             self._doomed[driver.name] = self._clock.monotonic() + DRIVER_GRACE_SECONDS
 
     def find(self, name: str) -> DraDriver:
@@ -120,7 +121,7 @@ class DraDriverRegistry:
 
 
 class PreparedDevice(msgspec.Struct, frozen=True):
-    """A device as its driver has prepared it; without `requests`, it belongs to all of the claim's."""
+    """A device prepared by its driver. Empty `requests` means that it serves all requests of the claim."""
 
     requests: list[str]
     cdi: list[str]
@@ -134,7 +135,7 @@ class PreparedClaim(msgspec.Struct):
     namespace: str
     uid: str
     drivers: list[str]
-    #: By uid.
+    #: Pod UIDs.
     pods: list[str] = []
     devices: list[PreparedDevice] = []
     is_prepared: bool = False
@@ -154,15 +155,15 @@ class ClaimCheckpoint:
             kept = msgspec.json.decode(self._file.read_bytes(), type=list[PreparedClaim])
         except FileNotFoundError:
             kept = []
-        except msgspec.MsgspecError as error:  # it must not keep pods from ending
-            log.error("%s is damaged, drivers may keep devices of pods that are gone: %s", self._file, error)
+        except msgspec.MsgspecError as error:  # must not block pod termination
+            log.error("checkpoint %s is corrupt, devices of deleted pods may leak: %s", self._file, error)
             kept = []
         for entry in kept:
-            entry.is_prepared = False  # drivers may have forgotten it: they are queried again
+            entry.is_prepared = False  # drivers may have lost their state, so prepare again
             self.entries[entry.namespace, entry.name] = entry
 
     def save(self) -> None:
-        with self._turn:  # pods that start or end at once use several threads
+        with self._turn:  # concurrent pod syncs save from several threads
             write_private(self._file, msgspec.json.encode(list(self.entries.values())))
 
 
@@ -171,7 +172,7 @@ class DraManager:
 
     def __init__(self, root: Path, api: Api, drivers: DraDriverRegistry) -> None:
         self._root, self._api, self._drivers = root, api, drivers
-        #: The uids of claims whose devices are being given back.
+        #: The UIDs of ResourceClaims that are being unprepared.
         self._leaving: set[str] = set()
 
     @cached_property
@@ -193,7 +194,7 @@ class DraManager:
                 raise ClaimError(f"fetch ResourceClaim {name}: {error.message}") from error
         if not entries:
             return
-        for entry in entries:  # all or nothing: a pod that cannot start must not need a driver in order to end
+        for entry in entries:  # all or nothing: a pod that cannot start must not need a driver to terminate
             for driver in entry.drivers:
                 self._drivers.find(driver)
         await self._prepare([self._note(pod, entry) for entry in entries])
@@ -204,7 +205,7 @@ class DraManager:
             text = f"old ResourceClaim with same name {entry.name} and different UID {known.uid} still exists"
             raise ClaimError(f"{text} (previous pod force-deleted?!)")
         if entry.uid in self._leaving:
-            raise ClaimError(f"ResourceClaim {entry.name}: another pod is giving its devices back")
+            raise ClaimError(f"ResourceClaim {entry.name}: still being unprepared for another pod")
         if pod.uid not in known.pods:
             known.pods.append(pod.uid)
         return known
@@ -247,7 +248,8 @@ class DraManager:
             if entry is not None:
                 request = claim.request  # "" means all
                 own = [one for one in entry.devices if not request or not one.requests or request in one.requests]
-                yield f"claim:{claim.name}" + f"/{request}" * bool(request), entry, own
+                status_name = f"claim:{claim.name}/{request}" if request else f"claim:{claim.name}"
+                yield status_name, entry, own
         extended = pod.status.get("extendedResourceClaimStatus") or {}
         entry = self._book.entries.get((pod.metadata.namespace, extended.get("resourceClaimName", "")))
         if entry is not None:
@@ -285,13 +287,13 @@ class DraManager:
             return
         last = [entry for entry in entries if entry.pods == [uid]]
         for entry in entries:
-            if entry not in last:  # before drivers are waited for, so that one of several pods that end is the last
+            if entry not in last:  # before any await, so that one of several terminating pods is the last user
                 entry.pods.remove(uid)
         leaving = {entry.uid for entry in last}
         self._leaving |= leaving
         try:
             for entry in last:
-                entry.is_prepared = False  # if a driver fails, nobody knows
+                entry.is_prepared = False  # the state is unknown if a driver fails
             for driver, claims in _by_driver(last).items():
                 await self._call(driver, "NodeUnprepareResources", claims)
         finally:

@@ -15,13 +15,13 @@ from skiff_pb.dra import health_pb2 as api
 log = logging.getLogger(__name__)
 
 _SERVICE = api.DESCRIPTOR.services_by_name["DRAResourceHealth"]
-#: By the names that drivers register, the best first.
+#: gRPC services by the version name that drivers register, in order of preference.
 SERVICES = {"v1.DRAResourceHealth": _SERVICE, "v1alpha1.DRAResourceHealth": renamed(_SERVICE, "v1alpha1")}
 #: Seconds for which a health report is valid, unless the driver sets a timeout.
 HEALTH_TIMEOUT = 30.0
-#: After so long, a driver is queried again.
+#: The delay before reconnecting to a driver.
 RETRY_SECONDS = 5.0
-#: The API allows messages of so many characters.
+#: The API's length limit for a health message.
 MAX_MESSAGE_LENGTH = 1024
 
 
@@ -30,7 +30,7 @@ class DeviceHealth:
 
     def __init__(self, clock: Clock, changed: Callable[[], None]) -> None:
         self._clock, self._changed = clock, changed
-        #: When it was told, and what, by driver, pool and device. For each socket: during an update, a driver has two.
+        #: Per socket: (time received, reports by (driver, pool, device)). During an update, a driver has two sockets.
         self._told: dict[str, tuple[float, dict[tuple[str, str, str], api.DeviceHealth]]] = {}
         #: By the driver's socket.
         self._watches: dict[str, asyncio.Task[None]] = {}
@@ -53,7 +53,7 @@ class DeviceHealth:
                 async for response in channel.stream(service, "NodeWatchResources", api.NodeWatchResourcesRequest()):
                     self._note(driver, socket, response.devices)
             except RpcError as error:
-                log.debug("the health of the devices of %s: %s", driver, error)
+                log.debug("device health stream of driver %s failed: %s", driver, error)
             finally:
                 self._note(driver, socket, ())
                 await channel.close()

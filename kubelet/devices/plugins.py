@@ -19,18 +19,18 @@ log = logging.getLogger(__name__)
 VERSION = "v1beta1"
 _REGISTRATION = api.DESCRIPTOR.services_by_name["Registration"]
 SERVICE = api.DESCRIPTOR.services_by_name["DevicePlugin"]
-#: Seconds for a call.
+#: The timeout of a gRPC call, in seconds.
 TIMEOUT = 45.0
-#: So long a plugin may be away, for example to be started again, before its devices count as removed.
+#: How long a plugin may be disconnected, e.g. for a restart, before its devices count as removed.
 PLUGIN_GRACE_SECONDS = 300.0
-#: The NUMA node of devices that are near to none.
+#: Placeholder for devices without NUMA affinity.
 NO_NUMA_NODE = "-1"
 
 
 def _clear(folder: Path) -> None:
     folder.mkdir(mode=0o750, parents=True, exist_ok=True)
     for entry in filter(Path.is_socket, folder.iterdir()):
-        entry.unlink(missing_ok=True)  # a plugin that ends removes its own
+        entry.unlink(missing_ok=True)  # an exiting plugin removes its own socket
 
 
 async def serve(folder: Path, *services: RpcService) -> None:
@@ -65,7 +65,7 @@ class Plugin:
     options: api.DevicePluginOptions = field(default_factory=api.DevicePluginOptions)
     #: By id, as last reported.
     devices: dict[str, api.Device] = field(default_factory=dict)
-    #: Since when the plugin has been disconnected; None while it is there.
+    #: When the plugin disconnected; None while it is connected.
     left_at: float | None = 0.0
     task: asyncio.Task[None] | None = None
 
@@ -74,12 +74,12 @@ class Plugin:
         return {name for name, one in self.devices.items() if one.health == "Healthy" and self.left_at is None}
 
     def nodes(self, device: str) -> list[str]:
-        """Returns the NUMA nodes that the device is near to."""
+        """Returns the NUMA nodes that the device has affinity to."""
         return [str(node.ID) for node in self.devices.get(device, api.Device()).topology.nodes] or [NO_NUMA_NODE]
 
     @property
     def places(self) -> dict[str, int]:
-        """The NUMA nodes of each device, as bits."""
+        """Returns the NUMA node bitmask of each device."""
         return {name: sum(1 << int(one) for one in {*self.nodes(name)} if -1 < int(one) < 999) for name in self.devices}
 
     async def call(self, method: str, request: Any) -> Any:
@@ -98,7 +98,7 @@ class DevicePlugins:
     def __init__(
         self, folder: Path, known: Collection[str], clock: Clock, changed: Callable[[str], Awaitable[None]]
     ) -> None:
-        """`known` are the resources of earlier plugins. `changed` gets the resource whose devices have changed."""
+        """`on_change` is called with the name of a resource whose devices have changed."""
         self._folder, self._clock, self._changed = folder, clock, changed
         self.by_resource = {resource: Plugin(resource) for resource in known}
 
@@ -147,7 +147,7 @@ class DevicePlugins:
         return ""
 
     async def _follow(self, plugin: Plugin, channel: Http2Channel) -> None:
-        """Until the plugin ends, or registers again."""
+        """Tracks a plugin's devices until it disconnects or registers again."""
         log.info("the device plugin of %s is registered", plugin.resource)
         try:
             async for response in channel.stream(SERVICE, "ListAndWatch", api.Empty()):
@@ -156,7 +156,7 @@ class DevicePlugins:
                     plugin.devices, plugin.left_at = devices, None
                     await self._changed(plugin.resource)
         except RpcError as error:
-            log.info("the device plugin of %s is gone: %s", plugin.resource, error)
+            log.info("the device plugin of %s disconnected: %s", plugin.resource, error)
         finally:
             plugin.left_at = self._clock.monotonic()
             await channel.close()

@@ -1,4 +1,4 @@
-"""Tells monitoring of this node which container has which devices (pod-resources API, v1 and v1alpha1)."""
+"""The pod-resources API (v1 and v1alpha1), which reports each container's devices to monitoring agents."""
 
 from collections.abc import Callable, Iterable
 from pathlib import Path

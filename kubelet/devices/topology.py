@@ -1,7 +1,7 @@
-"""Which NUMA nodes a pod's devices are near to: the topology manager (upstream: pkg/kubelet/cm/topologymanager).
+"""The topology manager, which aligns a pod's devices to NUMA nodes. Upstream: pkg/kubelet/cm/topologymanager.
 
-For each resource there are hints: sets of nodes that have enough of it. Merging takes one hint of each resource and
-keeps the nodes that all of them have in common. Sets of nodes are integers with a bit for each node.
+Each resource provides hints: sets of NUMA nodes that can satisfy the request. Merging intersects one hint of each
+resource. Sets of nodes are bitmasks.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -17,9 +17,9 @@ CLOSEST, MAX_NODES_OPTION = "prefer-closest-numa-nodes", "max-allowable-numa-nod
 
 
 class TopologyHint(NamedTuple):
-    #: None: any.
+    #: A NUMA node bitmask; None means any.
     nodes: int | None
-    #: Whether fewer nodes never have enough.
+    #: Whether this is the smallest number of NUMA nodes that could satisfy the request.
     preferred: bool
 
 
@@ -28,10 +28,10 @@ class TopologyManager:
     """The topology manager's policy (the `--topology-manager-…` flags) and the machine's NUMA nodes."""
 
     policy: str = "none"
-    #: Whether all containers of a pod get devices near to the same nodes.
+    #: Whether all containers of a pod are aligned to the same NUMA nodes (scope `pod`).
     by_pod: bool = False
     nodes: int = 1
-    #: By node, the distances to all; none if they do not matter.
+    #: The NUMA distance matrix; None without prefer-closest-numa-nodes.
     distances: Mapping[int, Mapping[int, int]] | None = None
 
     def merge(self, resources: Iterable[Sequence[TopologyHint]]) -> TopologyHint:
@@ -39,7 +39,7 @@ class TopologyManager:
         pod.
         """
         given = [hints or [TopologyHint(None, False)] for hints in resources]
-        single = self.policy == POLICIES[-1]
+        single = self.policy == "single-numa-node"
         if single:
             given = [[one for one in hints if one.preferred and (one.nodes or 1).bit_count() == 1] for hints in given]
         found = {self.nodes, *(one.nodes for hints in given for one in hints if one.nodes and one.preferred)}
@@ -49,7 +49,7 @@ class TopologyManager:
             if all(TopologyHint(one, True) in hints or TopologyHint(None, True) in hints for hints in given)
         }
         preferred, most = bool(found), 0
-        if not preferred:  # what the resources have in common, with as many nodes as the one that needs the most
+        if not preferred:  # intersect the hints, aiming for as many nodes as the most demanding resource needs
             found = {self.nodes}
             for hints in given:
                 found = {nodes & (self.nodes if one.nodes is None else one.nodes) for nodes in found for one in hints}
@@ -59,7 +59,7 @@ class TopologyManager:
             more = nodes.bit_count() - most
             near = [number for number in self.distances or () if not single and nodes >> number & 1]
             far = sum(self.distances[one][other] for one in near for other in near) if self.distances else 0
-            return more > 0, abs(more), far, nodes  # of as many nodes, the sum tells the same as the average
+            return more > 0, abs(more), far, nodes  # for equal widths, the sum orders like the average
 
         best = min(found - {0}, key=rank, default=self.nodes)
         return TopologyHint(None if single and best == self.nodes else best, preferred)
@@ -70,7 +70,7 @@ def hints_for(
 ) -> list[TopologyHint] | None:
     """Returns the topology hints for `count` devices of one resource; None if they have no NUMA affinity.
 
-    `places` maps devices to NUMA bitmasks. Devices in `again` are reused from the pod's init containers, and come
+    `numa_masks` maps devices to NUMA bitmasks. Devices in `reusable` come from the pod's init containers and are used
     first.
     """
     if not any(places.values()):
@@ -101,9 +101,9 @@ def from_flags(policy: str, scope: str, options: Mapping[str, str], folder: Path
         or int(most) < 8
     ):
         raise ValueError(
-            f"--topology-manager-policy-options: known are {CLOSEST}=true and {MAX_NODES_OPTION}=N, at least 8"
+            f"--topology-manager-policy-options: supports {CLOSEST}=true and {MAX_NODES_OPTION}=N, at least 8"
         )
-    if policy != "none" and len(numbers) > int(most):  # with each further node, there are twice as many hints
+    if policy != "none" and len(numbers) > int(most):  # each additional node doubles the number of hints
         raise ValueError(f"--topology-manager-policy: this machine has more than {most} NUMA nodes")
     distances = None
     if closest == "true":

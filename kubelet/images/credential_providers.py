@@ -39,7 +39,7 @@ from serving.config_file import StrictConfig, decode
 log = logging.getLogger(__name__)
 GROUP = "credentialprovider.kubelet.k8s.io"
 VERSIONS = "v1", "v1beta1", "v1alpha1"
-#: How long a provider may take.
+#: The timeout for running a provider, in seconds.
 EXEC_TIMEOUT = 60.0
 
 
@@ -50,9 +50,9 @@ class ExecEnvVar(StrictConfig, frozen=True):
 
 class TokenAttributes(StrictConfig, frozen=True):
     serviceAccountTokenAudience: Annotated[str, Meta(min_length=1)]
-    #: The cache scope of a response: all pods of the account, or only who shows the same token.
+    #: The cache scope of a response: per ServiceAccount, or per token.
     cacheType: Literal["ServiceAccount", "Token"]
-    #: Static pods have no account.
+    #: Static pods have no ServiceAccount.
     requireServiceAccount: bool
     requiredServiceAccountAnnotationKeys: tuple[str, ...] = ()
     optionalServiceAccountAnnotationKeys: tuple[str, ...] = ()
@@ -66,7 +66,7 @@ class TokenAttributes(StrictConfig, frozen=True):
 
 
 class Provider(StrictConfig, frozen=True):
-    #: The name of the program, too.
+    #: Also the file name of the executable.
     name: Annotated[str, Meta(pattern=r"^(?!\.{1,2}$)[^/ ]+$")]
     matchImages: Annotated[tuple[str, ...], Meta(min_length=1)]
     defaultCacheDuration: str
@@ -96,14 +96,14 @@ class CredentialProviderResponse(msgspec.Struct, frozen=True):
 
     apiVersion: str
     kind: Literal["CredentialProviderResponse"]
-    #: For which images `auth` holds, too: this one, all of its registry, or all.
+    #: The cache scope of `auth`: this image, its registry, or all images.
     cacheKeyType: Literal["Image", "Registry", "Global"]
     cacheDuration: str | None = None
     auth: dict[str, DockerAuthEntry | None] | None = None
 
 
 def from_flags(config: str, folder: str) -> dict[Path, Provider]:
-    """Loads the CredentialProviderConfig, and returns the providers by the path of their executable in `folder`.
+    """Loads the CredentialProviderConfig, and returns the providers by the path of their executable in `bin_dir`.
 
     `config` is a file or a directory of files. Raises ValueError that names the flag.
     """
@@ -113,7 +113,7 @@ def from_flags(config: str, folder: str) -> dict[Path, Provider]:
         return found
     if not config or not folder:
         flags = "--image-credential-provider-config and --image-credential-provider-bin-dir"
-        raise ValueError(f"{flags} belong together; give both or neither")
+        raise ValueError(f"{flags} must be set together")
     try:
         files = [place]
         if place.is_dir():
@@ -123,12 +123,12 @@ def from_flags(config: str, folder: str) -> dict[Path, Provider]:
             for one in decode(data, kind, VERSIONS, CredentialProviderConfig, "kubelet.config.k8s.io").providers:
                 program = Path(folder, one.name).absolute()
                 if program in found:
-                    raise ValueError(f"provider {one.name} is named twice")
+                    raise ValueError(f"provider {one.name} is duplicated")
                 if not program.is_file() or not os.access(program, os.X_OK):
-                    raise ValueError(f"there is no program {program}")
+                    raise ValueError(f"plugin executable not found: {program}")
                 found[program] = one
         if not found:
-            raise ValueError("the folder has no configuration")
+            raise ValueError("no configuration files found in the directory")
     except (OSError, ValueError) as error:
         why = getattr(error, "strerror", None) or error
         raise ValueError(f"--image-credential-provider-config: {place}: {why}") from None
@@ -144,12 +144,14 @@ class NodeCredentials:
     """Looks up node-level registry credentials, and caches the responses of credential providers."""
 
     def __init__(self, root: Path, providers: Mapping[Path, Provider], api: Api, clock: Clock) -> None:
-        """`root` is the kubelet's own directory, where a `config.json` comes before that of `docker login`."""
+        """`root` is the kubelet's root directory; a `config.json` there takes precedence over that of `docker
+        login`.
+        """
         self._files = [directory / "config.json" for directory in (root, Path.home() / ".docker", Path("/.docker"))]
         self._providers, self._api, self._clock = providers, api, clock
         #: By the response's cache key, the provider, the account and its annotations.
         self._kept: dict[tuple[object, ...], _CacheEntry] = {}
-        #: One for each program and image that it is being run for.
+        #: One lock per (executable, image).
         self._turns = Locks()
 
     async def matching(self, image: str, pod: Pod) -> list[Credential]:
@@ -170,7 +172,7 @@ class NodeCredentials:
             except FileNotFoundError:
                 continue
             except (OSError, ValueError) as error:
-                log.warning("%s gives no credentials for images: %s", file, error)
+                log.warning("cannot read registry credentials from %s: %s", file, error)
         return {}
 
     async def _answer(self, program: Path, about: Provider, image: str, pod: Pod) -> tuple[Logins, Source] | None:
@@ -179,7 +181,7 @@ class NodeCredentials:
             async with self._turns.of((program, image)):  # waiters find the response cached
                 return await self._ask(program, about, image, pod)
         except failures(ValueError) as error:
-            why = str(error) or f"no answer after {EXEC_TIMEOUT:.0f} s"
+            why = str(error) or f"timed out after {EXEC_TIMEOUT:.0f} s"
             log.error("credential provider %s, image %s of pod %s: %s", about.name, image, pod.full_name, why)
             return None
 
@@ -211,9 +213,9 @@ class NodeCredentials:
         response = await _run(program, about, request)
         logins = response.auth or {}
         if token is not None and token_attributes is not None and token_attributes.cacheType == "Token":
-            return logins, account  # each pull shows a new token, so nobody could use what is kept
+            return logins, account  # each pull uses a new token, so a cache entry would never be hit
         if any(login is not None and login.password == token for login in logins.values()):
-            raise ValueError("it answered with the account's token as password, which needs cacheType: Token")
+            raise ValueError("plugin returned the ServiceAccount token as password, which needs cacheType: Token")
         duration = about.defaultCacheDuration if response.cacheDuration is None else response.cacheDuration
         cache_key = {"Image": image, "Registry": registry, "Global": ""}[response.cacheKeyType]
         self._kept[(cache_key, *who)] = _CacheEntry(logins, now + parse_duration(duration))
@@ -221,16 +223,19 @@ class NodeCredentials:
 
 
 async def _run(program: Path, about: Provider, request: Obj) -> CredentialProviderResponse:
-    """Raises OSError, TimeoutError, or ValueError without anything of the output, which may have passwords."""
+    """Runs a credential provider plugin and decodes its response.
+
+    Raises OSError, TimeoutError or ValueError. Errors never include stdout, which may contain passwords.
+    """
     environment = {**os.environ, **{one.name: one.value for one in about.env}}
     command = [str(program), *about.args]
     ended = await run_program(command, msgspec.json.encode(request), environment=environment, seconds=EXEC_TIMEOUT)
     if ended.code != 0:
-        raise ValueError(f"it ended with {ended.code}: {ended.errors[-1000:].decode(errors='replace').strip()}")
+        raise ValueError(f"plugin exited with {ended.code}: {ended.errors[-1000:].decode(errors='replace').strip()}")
     try:
         response = msgspec.json.decode(ended.output, type=CredentialProviderResponse)
     except ValueError:
-        raise ValueError("it did not answer with a CredentialProviderResponse") from None
+        raise ValueError("plugin did not return a CredentialProviderResponse") from None
     if response.apiVersion != about.apiVersion:
-        raise ValueError(f"it answered with apiVersion {response.apiVersion}, not {about.apiVersion}")
+        raise ValueError(f"plugin returned apiVersion {response.apiVersion}, not {about.apiVersion}")
     return response

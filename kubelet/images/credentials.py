@@ -32,7 +32,7 @@ class DockerAuthEntry(msgspec.Struct, frozen=True):
     registrytoken: str | None = None
 
 
-#: By servers, such as `registry.example.com/team`.
+#: Keyed by registry, such as `registry.example.com/team`.
 Logins = Mapping[str, DockerAuthEntry | None]
 
 
@@ -42,14 +42,14 @@ class DockerConfig(msgspec.Struct, frozen=True):
     auths: dict[str, DockerAuthEntry | None] | None = None
 
 
-#: Whose credentials they are; None: the node's, for all its pods.
+#: Where credentials come from; None means node-level credentials, valid for all pods.
 Source = PullSecretRef | ServiceAccountRef | None
 
 
 @dataclass(frozen=True, slots=True)
 class Credential:
     auth: cri.AuthConfig
-    #: That of a secret has a hash of the credentials.
+    #: For a Secret, this includes a hash of the credentials.
     source: Source
 
 
@@ -92,7 +92,7 @@ def matches_image(server: str, image: str) -> bool:
 
 
 def _server(name: str) -> tuple[str, str]:
-    """Host and path; that of an API's version does not count."""
+    """Returns (host, path) of a registry key, without the scheme and an API version prefix."""
     host, _, path = name.removeprefix("https://").removeprefix("http://").partition("/")
     if host in ("index.docker.io", "registry-1.docker.io"):
         return "docker.io", ""
@@ -117,7 +117,7 @@ def _hash(auth: cri.AuthConfig, login: DockerAuthEntry) -> str:
 
 
 def _logins(secret: FetchedSecret) -> Logins:
-    """Empty if its content is not what its type says."""
+    """Returns the registry credentials in a pull Secret; empty if its content does not match its type."""
     with contextlib.suppress(ValueError):
         if secret.kind == DOCKER_CONFIG:
             return msgspec.json.decode(secret.data.get(".dockerconfigjson", b"{}"), type=DockerConfig).auths or {}
@@ -127,7 +127,10 @@ def _logins(secret: FetchedSecret) -> Logins:
 
 
 def _auth(login: DockerAuthEntry) -> cri.AuthConfig:
-    """Without the server's address: containerd parses it as a URL and rejects one with a port but no scheme."""
+    """Converts a Docker config entry to CRI.
+
+    The server address is omitted: containerd parses it as a URL and rejects one with a port but no scheme.
+    """
     username, password = login.username, login.password
     if login.auth and not username:
         try:

@@ -18,7 +18,7 @@ from kubelet.images.pull_manager import ImagePullManager
 from kubelet.pod import Container, Pod
 from skiff_pb.cri import runtime_pb2 as cri
 
-#: That of the pod for which an image is pulled.
+#: The sandbox configuration of the pod for which an image is pulled.
 Sandbox = cri.PodSandboxConfig | None
 #: Images with such names were made on the node, for all pods. No registry has them, so a pull only finds the local
 #: image. It is not recorded, or the image would count as pulled with somebody's credentials under its other names.
@@ -59,7 +59,7 @@ class ImagePuller:
         """Returns a container's image, pulling it if necessary. Raises LaunchError."""
         image = container.image
         if ":" not in image.rpartition("/")[2] and "@" not in image:
-            image += ":latest"  # which a name without tag and digest means
+            image += ":latest"  # the default tag
         reference = pod_reference(pod, container)
         policy = container.imagePullPolicy or ("Always" if image.endswith(":latest") else "IfNotPresent")
         try:
@@ -134,7 +134,7 @@ class ImagePuller:
         return present
 
     async def _fetch(self, name: str, image: str, credentials: Sequence[Credential], sandbox: Sandbox) -> cri.Image:
-        """`name` is the image's name in the pod, under which its use is recorded."""
+        """Pulls an image and records the credentials under `name`, the image's name in the pod spec."""
         if image.startswith(LOCAL_IMAGES):
             await self._images.pull(image, None, sandbox)
             return await self._present(image)
@@ -160,7 +160,7 @@ class ImagePuller:
     async def _try_credentials(
         self, image: str, credentials: Sequence[Credential], sandbox: Sandbox
     ) -> Credential | None:
-        """The first credentials that the registry accepts; None if there were none to try."""
+        """Pulls with each credential in turn and returns the first that works; None for an anonymous pull."""
         for credential in credentials[:-1]:
             with contextlib.suppress(CriError):
                 await self._images.pull(image, credential.auth, sandbox)

@@ -76,7 +76,7 @@ class ImagePullManager:
             self._pulls[image] += 1
 
     async def end_pull(self, image: str, image_ref: str, used: Credential | None) -> None:
-        """Records a successful pull and its credentials; `used` is None for an anonymous pull."""
+        """Records a successful pull and its credentials; `credential` is None for an anonymous pull."""
         match used.source if used is not None else None:
             case PullSecretRef() as secret:
                 access = ImagePullCredentials(kubernetesSecrets=(secret,))
@@ -105,7 +105,7 @@ class ImagePullManager:
             try:
                 await asyncio.to_thread(self._add, image, image_ref, access)
             except (OSError, ValueError) as error:
-                log.error("cannot note who may use image %s: %s", image, error)
+                log.error("cannot write the pull record of image %s: %s", image, error)
                 return False
             return True
 
@@ -133,6 +133,6 @@ class ImagePullManager:
 
     def _prune(self, present: Collection[str], before: float) -> None:
         for record in self._records.pulled.all():
-            # The records' times have whole seconds.
+            # Record timestamps have a resolution of one second.
             if record.imageRef not in present and timestamps.parse(record.lastUpdatedTime) < int(before):
                 self._records.pulled.forget(record.imageRef)

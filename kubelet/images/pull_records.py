@@ -32,7 +32,7 @@ class PullSecretRef(RecordStruct, frozen=True):
 
 
 class ServiceAccountRef(RecordStruct, frozen=True):
-    """A ServiceAccount, for whose token a credential provider gave the credentials."""
+    """A ServiceAccount whose token a credential provider exchanged for credentials."""
 
     uid: str = ""
     namespace: str = ""
@@ -103,9 +103,9 @@ class RecordStore(Generic[Record]):
 
 class PullRecords:
     def __init__(self, root: Path) -> None:
-        #: By the runtime's id.
+        #: Keyed by image ID.
         self.pulled = RecordStore(root / "image_manager" / "pulled", PulledRecord)
-        #: By the image's name in pods.
+        #: Keyed by the image name in the pod spec.
         self.intended = RecordStore(root / "image_manager" / "pulling", PullIntent)
 
 
@@ -144,7 +144,7 @@ class VerificationPolicy:
         for pattern in self.allowlist:
             name = pattern.removesuffix("/*")
             if not name or "*" in name or re.search(r"\s", name):
-                raise ValueError(f"{flag}: {pattern!r} is neither an image nor a beginning that ends in /*")
+                raise ValueError(f"{flag}: {pattern!r} is neither an image nor a prefix ending in /*")
             if name == pattern and repository(name) != name:
                 raise ValueError(f"{flag}: {pattern!r} must have neither tag nor digest")
 

@@ -1,4 +1,4 @@
-"""Repairs the pods' bridge after somebody has deleted it, set it down, flushed its addresses or detached its ports.
+"""Repairs the pod bridge if it was deleted or set down, or lost its addresses or ports.
 
 The CNI plugin sets the bridge up only for a new pod, so running pods would stay Ready and unreachable.
 """

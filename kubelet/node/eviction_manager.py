@@ -24,7 +24,7 @@ log = logging.getLogger(__name__)
 PERIOD = 10.0
 STORAGE_PERIOD = 30.0
 EVICTION_GRACE = 1
-#: How long to wait for the clean-up of one pod before the next one is ended.
+#: How long to wait for an evicted pod's cleanup before evicting the next.
 CLEANING_SECONDS = 30
 
 
@@ -32,12 +32,12 @@ class EvictionManager:
     """Sets the node's pressure conditions, and evicts pods for node pressure or exceeded storage limits."""
 
     def __init__(self, agent: Agent, stats: StatsProvider, tidy: Callable[[], Awaitable[None]]) -> None:
-        """`tidy` removes files from the disk that no running pod needs."""
+        """`reclaim_disk_space` removes files that no running pod needs."""
         self._agent, self._stats = agent, stats
         self._clock = agent.clock
         self._tidy = tidy
         self._pressure = ThresholdTracker(agent.settings.evictions)
-        #: The directory of the runtime's images, if it is on a disk of its own.
+        #: The image filesystem's mount point, if it is separate from nodefs.
         self._images: Path | None = None
         self._disks_known = False
 
@@ -46,7 +46,7 @@ class EvictionManager:
             try:
                 await self._round()
             except (CriError, OSError) as error:
-                log.warning("cannot measure the node: %s", error)
+                log.warning("eviction manager: failed to synchronize: %s", error)
             await self._clock.sleep(PERIOD)
 
     async def _round(self) -> None:
@@ -98,7 +98,7 @@ class EvictionManager:
         usage = await self._usage(pods, due[0].signal)
         pod = eviction_policy.select_victim(pods, signal.resource, usage)
         if pod is None:
-            log.warning("the node is short of %s, and there is no pod to end for it", signal.resource)
+            log.warning("eviction threshold for %s is met, but no pod can be evicted", signal.resource)
             return
         message = eviction_policy.message(pod, due, signal.resource, seen, usage.get(pod.uid))
         grace = EVICTION_GRACE
@@ -109,7 +109,7 @@ class EvictionManager:
             await wait_at_most(CLEANING_SECONDS, worker.cleared, self._clock)
 
     async def _usage(self, pods: Sequence[Pod], signal: str) -> dict[str, PodUsage]:
-        """The usage of the signal's resource, by the pods' uids."""
+        """Returns the usage of the signal's resource by pod UID."""
         resource = SIGNALS[signal].resource
         if resource == "pids":
             cgroups, root = self._agent.cgroups, self._agent.settings.cgroup_root
@@ -161,4 +161,4 @@ class EvictionManager:
                     if message:
                         self._end(pod, signal, PodFailure(EVICTED, message, EVICTION_GRACE))
             except (CriError, OSError) as error:
-                log.warning("cannot measure what pods take of the disk: %s", error)
+                log.warning("cannot measure the ephemeral storage usage of pods: %s", error)

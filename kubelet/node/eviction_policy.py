@@ -22,7 +22,7 @@ Observations = Mapping[str, Observation]
 
 
 class ThresholdTracker:
-    """Tracks since when each eviction threshold has been met. Call `look` every few seconds."""
+    """Tracks since when each eviction threshold has been met. Call `update` every few seconds."""
 
     def __init__(self, wanted: EvictionSettings) -> None:
         self._thresholds = wanted.thresholds
@@ -49,7 +49,7 @@ class ThresholdTracker:
 
 
 def _is_met(threshold: Threshold, seen: Observations, reclaimed: bool = False) -> bool:
-    """Whether too little is free; with `reclaimed`, also while not enough was freed."""
+    """Returns whether a threshold is met. `enforce_min_reclaim` raises it by the minimum reclaim."""
     one = seen.get(threshold.signal)
     if one is None:
         return False
@@ -129,7 +129,7 @@ class PodDiskUsage:
     #: emptyDir volumes on the disk.
     volumes: Mapping[str, int] = field(default_factory=dict)
     logs: Mapping[str, int] = field(default_factory=dict)
-    #: What containers have written outside of their volumes.
+    #: The containers' writable layers.
     layers: Mapping[str, int] = field(default_factory=dict)
     file_inodes: int = 0
     layer_inodes: int = 0
@@ -156,8 +156,8 @@ def has_limits(pod: Pod) -> bool:
 def exceeded_storage_limit(pod: Pod, use: PodDiskUsage, layers_apart: bool = False) -> tuple[str, str]:
     """Returns (eviction signal, status message) for the first exceeded storage limit; ("", "") if there is none.
 
-    `layers_apart` means that writable layers are on a separate disk. As in upstream, they then count towards the pod's
-    limit, but not towards container limits.
+    With `dedicated_imagefs`, writable layers count towards the pod's limit but not towards container limits, as in
+    upstream.
     """
     for name, limit in _sizes(pod).items():
         if use.volumes.get(name, 0) > whole(limit):

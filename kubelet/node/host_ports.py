@@ -21,7 +21,7 @@ from kubelet.sync.admit import host_ports_of
 
 log = logging.getLogger(__name__)
 PERIOD = 10.0
-#: A restarted program can open its port again during this time.
+#: How long a port must stay free before it is reported, so that a restarting process can bind it again.
 RESTART_SECONDS = 20.0
 
 
@@ -29,7 +29,7 @@ class HostPortChecker:
     def __init__(
         self, node: str, api: Api, clock: Clock, ips: Callable[[], Sequence[str]], pods: Callable[[], Sequence[Pod]]
     ) -> None:
-        """`ips`: those of this node. `pods`: the pods on it."""
+        """`ips` returns the node's IPs, and `pods` the pods on the node."""
         self._node, self._api, self._clock = node, api, clock
         self._ips, self._pods = ips, pods
         self._notes: dict[Port, str] = {}
@@ -72,14 +72,14 @@ class HostPortChecker:
         try:
             await self._api.patch(node_path(self._node), {"metadata": {"annotations": annotations}})
         except failures() as error:
-            log.warning("cannot say which ports are free, trying again in %.0f s: %s", PERIOD, error)
+            log.warning("cannot report host port availability, retrying in %.0f s: %s", PERIOD, error)
             return
-        # Cache the results until the watch shows them: otherwise the same questions would be answered again at once.
+        # Cache the results until the watch delivers them, or the same requests would be handled again immediately.
         self._notes = self._notes | changed
 
 
 def holder_of(port: Port, addresses: Iterable[str], pods: Iterable[Pod]) -> str:
-    """Returns what uses a port of this node: a pod through its hostPort, or a program that listens. Blocks."""
+    """Returns what uses a port of this node: a pod through its hostPort, or a listening process. Blocks."""
     for pod in pods:
         if any((one.protocol.lower(), one.hostPort) == port for one in host_ports_of(pod)):
             return f"pod {pod.metadata.namespace}/{pod.metadata.name}"

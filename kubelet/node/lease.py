@@ -39,7 +39,7 @@ class NodeLease:
                 delay = min(delay * 2, MAX_DELAY)
                 continue
             delay, period = FIRST_DELAY, self._seconds / 4
-            # At the same moments as this host's scheduler and controllers, so that they share a sync of the store.
+            # Align with the renewals of this host's scheduler and controllers, so that they share a datastore fsync.
             await self._clock.sleep(period - self._clock.monotonic() % period)
 
     async def renew(self, node_uid: str) -> None:

@@ -27,7 +27,7 @@ IPV6_SYSCTLS = {"net/ipv6/conf/all/forwarding": "1", "net/bridge/bridge-nf-call-
 
 
 def configuration(pod_cidrs: Sequence[str], addresses: Path) -> str:
-    """Returns the CNI network list. `addresses` is the directory in which host-local records the pods' addresses."""
+    """Returns the CNI network configuration list. `ipam_dir` is where host-local records allocated pod IPs."""
     versions = [ipaddress.ip_network(cidr).version for cidr in pod_cidrs]
     bridge = {
         "type": "bridge",
@@ -58,7 +58,7 @@ def set_sysctls(pod_cidrs: Sequence[str], proc: Path = Path("/proc/sys")) -> Non
     wanted = dict(SYSCTLS)
     if any(ipaddress.ip_network(cidr).version == 6 for cidr in pod_cidrs):
         wanted |= IPV6_SYSCTLS
-        # Hosts that forward packets ignore what routers announce, such as the default route, unless this is 2.
+        # With forwarding on, router advertisements (such as the default route) are ignored unless accept_ra is 2.
         heard = (proc / "net/ipv6/conf").glob("*/accept_ra")
         wanted = {str(one.relative_to(proc)): "2" for one in heard} | wanted
     for name, value in wanted.items():
@@ -104,6 +104,6 @@ async def prepare(pod_cidrs: Sequence[str], folder: Path | None, addresses: Path
     if folder is not None:
         text = configuration(pod_cidrs, addresses).encode()
         if await asyncio.to_thread(write_file, folder / FILE, text, 0o644):
-            log.info("the pods of this node get addresses of %s", ", ".join(pod_cidrs))
+            log.info("wrote the CNI configuration for pod CIDR %s", ", ".join(pod_cidrs))
         await repair(pod_cidrs, cluster_cidrs, addresses / NETWORK)
     await allow_forwarding(cluster_cidrs or pod_cidrs)

@@ -12,18 +12,24 @@ from kubelet.machine import FilesystemStats, MachineInfo
 from kubelet.settings import KubeletSettings
 from skiff_pb.cri import runtime_pb2 as cri
 
-#: Labels that say where and what the machine is.
+#: Prefixes of the topology and instance type labels.
 TOPOLOGY_LABELS = "topology.kubernetes.io/", "node.kubernetes.io/instance-type"
 MAX_IMAGES = 50
 MAX_NAMES = 5
-#: The end of the reason, and of the message: with the pressure, and without it.
+#: By condition type: (reason, message, event reason) under pressure, and the same without pressure.
 _PRESSURES = {
     MEMORY: (
-        ("InsufficientMemory", "insufficient memory available"),
-        ("SufficientMemory", "sufficient memory available"),
+        ("KubeletHasInsufficientMemory", "kubelet has insufficient memory available", "NodeHasInsufficientMemory"),
+        ("KubeletHasSufficientMemory", "kubelet has sufficient memory available", "NodeHasSufficientMemory"),
     ),
-    DISK: (("DiskPressure", "disk pressure"), ("NoDiskPressure", "no disk pressure")),
-    PIDS: (("InsufficientPID", "insufficient PID available"), ("SufficientPID", "sufficient PID available")),
+    DISK: (
+        ("KubeletHasDiskPressure", "kubelet has disk pressure", "NodeHasDiskPressure"),
+        ("KubeletHasNoDiskPressure", "kubelet has no disk pressure", "NodeHasNoDiskPressure"),
+    ),
+    PIDS: (
+        ("KubeletHasInsufficientPID", "kubelet has insufficient PID available", "NodeHasInsufficientPID"),
+        ("KubeletHasSufficientPID", "kubelet has sufficient PID available", "NodeHasSufficientPID"),
+    ),
 }
 
 
@@ -40,14 +46,14 @@ class NodeStatusInputs:
     pressures: Sequence[str] = ()
     images: Sequence[Obj] = ()
     port: int = 10250
-    #: What the runtime can do, by handler.
+    #: Runtime features by handler name.
     handlers: Mapping[str, cri.RuntimeHandlerFeatures] = field(default_factory=dict)
     strict_groups: bool = True
-    #: In use, so that they must not be detached.
+    #: For status.volumesInUse: volumes that must not be detached.
     volumes: Sequence[str] = ()
-    #: Devices of plugins by resource: how many there are, and how many of them pods can use.
+    #: (capacity, allocatable) of device plugin resources.
     devices: tuple[Mapping[str, int], Mapping[str, int]] = ({}, {})
-    #: Extended resources of the Node's capacity. People add some by hand, which the kubelet offers to pods, too.
+    #: Extended resources in the Node's capacity, including manually added ones. They are allocatable, too.
     extended: Mapping[str, str] = field(default_factory=dict)
 
 
@@ -151,8 +157,8 @@ def _conditions(report: NodeStatusInputs, before: Obj, now: float) -> list[Obj]:
     entries = []
     for kind, (bad, good) in _PRESSURES.items():
         pressed = kind in report.pressures
-        reason, words = bad if pressed else good
-        entries.append((kind, str(pressed), f"KubeletHas{reason}", f"kubelet has {words}"))
+        reason, message, _ = bad if pressed else good
+        entries.append((kind, str(pressed), reason, message))
     if report.complaints:
         message = f"[{', '.join(report.complaints)}]" if len(report.complaints) > 1 else report.complaints[0]
         entries.append(("Ready", "False", "KubeletNotReady", message))
@@ -194,9 +200,7 @@ def status_patch(status: Obj, before: Obj) -> Obj:
 
 
 def transitions(status: Obj, before: Obj) -> list[str]:
-    """Returns the event reasons for our own conditions that have changed. A stored `status` also has what
-    others wrote.
-    """
+    """Returns the event reasons for kubelet-owned conditions that have changed. Other conditions are ignored."""
     old = {c["type"]: c["status"] for c in before.get("conditions") or ()}
     reasons = []
     for condition in status["conditions"]:
@@ -206,6 +210,6 @@ def transitions(status: Obj, before: Obj) -> list[str]:
         if kind == "Ready":
             reasons.append("NodeReady" if now == "True" else "NodeNotReady")
         elif kind in _PRESSURES and now in ("True", "False"):
-            (bad, _), (good, _) = _PRESSURES[kind]
-            reasons.append(f"NodeHas{bad if now == 'True' else good}")
+            (_, _, bad), (_, _, good) = _PRESSURES[kind]
+            reasons.append(bad if now == "True" else good)
     return reasons

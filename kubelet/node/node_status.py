@@ -32,7 +32,7 @@ class NodeStatusManager:
     """Registers the Node, keeps its status up to date, and sets up the pod network for its podCIDR."""
 
     def __init__(self, agent: Agent, api: Api, port: Callable[[], int], on_node: Callable[[Obj | None], None]) -> None:
-        """`port`: that of the HTTPS API. `on_node` is called with the new Node after each change."""
+        """`port` returns the port of the HTTPS API. `on_node` is called with the new Node after each change."""
         self._agent, self._settings, self._state, self._runtime = agent, agent.settings, agent.state, agent.runtime
         self._clock = agent.clock
         self._api, self._port, self._on_node = api, port, on_node
@@ -47,13 +47,13 @@ class NodeStatusManager:
         self._extended: dict[str, str] = {}
         self._cidrs: tuple[str, ...] = ()
         self._prepared: tuple[str, ...] = ()
-        #: The ranges that the runtime has taken; until then, `reconcile_network` offers them again.
+        #: The pod CIDRs that the runtime has accepted; `reconcile_network` retries until it does.
         self._given = ""
         self._is_cordoned = False
-        #: The apiserver has not been asked yet whether this is the Node whose range the runtime has.
+        #: True until the apiserver has been queried: the runtime's pod CIDR may belong to an earlier Node object.
         self._is_unsure = False
         self.registered = asyncio.Event()
-        agent.state.network_complaint = "the runtime has not been asked yet"
+        agent.state.network_complaint = "runtime network status has not been checked yet"
 
     async def run(self) -> None:
         """Runs until cancelled: registers the node, then reports its status."""
@@ -95,9 +95,9 @@ class NodeStatusManager:
         self._extended = {name: amount for name, amount in capacity.items() if is_extended(name)}
         before, self._seen = self._seen, int(node["metadata"].get("resourceVersion") or 0)
         if not before <= self._seen <= self._written:
-            # Others have written since, or the cluster was restored from a backup. Where they say something else, our
-            # status is sent again at once: the node lifecycle controller taints a node that it does not hear of. If we
-            # have just written, they insist: the next regular report is soon enough.
+            # Another client has written since, or the cluster was restored from a backup. If the status differs, resend
+            # ours immediately: the node lifecycle controller taints unresponsive nodes. If we have just written, wait
+            # for the next regular update to avoid a write loop.
             status = node.get("status") or {}
             if node_object.comparable_status(status) != node_object.comparable_status(self._stored):
                 self._status = status
@@ -119,7 +119,7 @@ class NodeStatusManager:
                 await self._runtime.set_pod_cidr(text)
                 self._given = text
         except CriError as failure:
-            log.debug("the runtime takes no podCIDR: %s", failure)
+            log.debug("failed to update the runtime's podCIDR: %s", failure)
 
     async def reconcile_network(self) -> None:
         """Reapplies the pod network setup periodically: installing Docker or reloading a firewall blocks
@@ -135,7 +135,7 @@ class NodeStatusManager:
                     await self._set_network(self._prepared)
 
     async def _look(self) -> None:
-        """Asks the runtime for its status, and sets up the network when the podCIDR is known."""
+        """Queries the runtime for its status, and sets up the network when the podCIDR is known."""
         if self._cidrs and self._cidrs != self._prepared:
             await self._set_network(self._cidrs)
         state = self._state
@@ -163,7 +163,7 @@ class NodeStatusManager:
                 f"container runtime network not ready: NetworkReady=false reason:{net.reason} message:{net.message}"
             )
         elif self._is_unsure:
-            state.network_complaint = "the apiserver has not been asked for the node's podCIDR yet"
+            state.network_complaint = "the node's podCIDR has not been fetched from the apiserver yet"
         if before and not state.network_complaint:
             self._agent.fleet.wake_all()
 
@@ -218,13 +218,13 @@ class NodeStatusManager:
                 created = await self._api.create("/api/v1/nodes", body)
                 self._accept(created, body["status"])
                 if self._settings.cni_conf_dir is not None and not self._settings.pod_cidr:
-                    # Pods wait for this Node's range: that of an earlier Node may be another's by now.
+                    # Pods must wait for this Node's podCIDR: an earlier Node's may have been reassigned.
                     (self._settings.cni_conf_dir / network.FILE).unlink(missing_ok=True)
                     self._state.network_complaint = "the node has no podCIDR yet"
                 log.info("registered node %s", self._settings.hostname)
                 return
         found = await self._api.get(node_path(self._settings.hostname))
-        # Updates what follows from the machine. Labels from --node-labels are for a new Node: people may change them.
+        # Reconcile the machine-derived labels. --node-labels apply only at creation, since users may edit them.
         first = {one for one in self._settings.node_labels if not one.startswith(node_object.TOPOLOGY_LABELS)}
         wanted = {
             key: {k: v for k, v in body["metadata"][key].items() if k not in first and now.get(k) != v}

@@ -19,7 +19,7 @@ from kubelet.shutdown_order import group_by_priority
 from kubelet.sync.admit import PodFailure
 
 log = logging.getLogger(__name__)
-#: Lasts until the next boot. The last of these files counts, by name: Debian and Ubuntu have `unattended-upgrades-…`.
+#: A drop-in that lasts until reboot. The last file by name wins, and Debian and Ubuntu ship `unattended-upgrades-…`.
 LOGIND_CONF = Path("/run/systemd/logind.conf.d/zz-kubelet.conf")
 RECONNECT = 60.0
 TERMINATED = "Terminated", "Pod was terminated in response to imminent node shutdown."
@@ -44,7 +44,7 @@ class ShutdownManager:
                 await first_of(bus.wait_for_disconnect(), self._follow(bus))
             except Exception as error:  # noqa: BLE001 - a machine without logind runs pods, too
                 why = str(error) or repr(error)
-                log.warning("logind does not help, so pods do not end in order before the machine goes down: %s", why)
+                log.warning("graceful node shutdown is unavailable: cannot use systemd-logind: %s", why)
             finally:
                 bus.disconnect()
             await self._clock.sleep(RECONNECT)
@@ -54,7 +54,7 @@ class ShutdownManager:
         seconds = sum(seconds for _, seconds in self._periods)
         if await logind.get_inhibit_delay_max_u_sec() < seconds * 1_000_000:
             await self._raise_inhibit_delay(seconds, logind, await _manager(bus, "systemd1"))
-        self._agent.state.is_shutting_down = await logind.get_preparing_for_shutdown()  # since before a restart
+        self._agent.state.is_shutting_down = await logind.get_preparing_for_shutdown()  # may predate this kubelet
         signals: asyncio.Queue[bool] = asyncio.Queue()
         logind.on_prepare_for_shutdown(signals.put_nowait)
         while True:
@@ -73,13 +73,13 @@ class ShutdownManager:
             self._now(False, "Shutdown manager detected shutdown cancellation")
 
     async def _raise_inhibit_delay(self, seconds: int, logind: Any, systemd: Any) -> None:
-        """Raises TimeoutError if logind does not take so long a delay."""
+        """Raises logind's InhibitDelayMaxSec to `seconds`. Raises TimeoutError if logind does not apply it."""
         self._conf.parent.mkdir(parents=True, exist_ok=True)
         self._conf.write_text(f"[Login]\nInhibitDelayMaxSec={seconds}\n")
         await systemd.call_kill_unit("systemd-logind.service", "all", signal.SIGHUP)
-        await self._clock.sleep(1.0)  # it reads the file some time later
+        await self._clock.sleep(1.0)  # logind reloads asynchronously
         if (most := await logind.get_inhibit_delay_max_u_sec()) < seconds * 1_000_000:
-            raise TimeoutError(f"it waits {most // 1_000_000} s, not {seconds}: set InhibitDelayMaxSec in logind.conf")
+            raise TimeoutError(f"limit is {most // 1_000_000} s, not {seconds}: set InhibitDelayMaxSec in logind.conf")
 
     def _now(self, down: bool, text: str) -> None:
         self._agent.state.is_shutting_down = down
@@ -91,13 +91,13 @@ class ShutdownManager:
             await first_of(self._clock.sleep(seconds), asyncio.gather(*(self._end(pod, seconds) for pod in pods)))
 
     async def _end(self, pod: Pod, seconds: int) -> None:
-        if (worker := self._agent.fleet.workers.get(pod.uid)) is None:  # it was deleted while others ended
+        if (worker := self._agent.fleet.workers.get(pod.uid)) is None:  # deleted in the meantime
             return
         worker.end(PodFailure(*TERMINATED, min(seconds, pod.spec.terminationGracePeriodSeconds), disrupts=True))
         await worker.cleared.wait()
 
 
 async def _manager(bus: Any, service: str) -> Any:
-    """The interface `Manager` of one of systemd's services."""
+    """Returns the D-Bus `Manager` interface of a systemd service."""
     name, path = f"org.freedesktop.{service}", f"/org/freedesktop/{service}"
     return bus.get_proxy_object(name, path, await bus.introspect(name, path)).get_interface(f"{name}.Manager")

@@ -142,7 +142,7 @@ async def _request(url: str, host: str, fields: Iterable[tuple[str, str]]) -> Pr
 
 
 async def _read(http: h11.Connection, reader: asyncio.StreamReader) -> ProbeResponse:
-    """The final response with the beginning of its body. Raises RemoteProtocolError and OSError."""
+    """Reads the final response and the start of its body. Raises RemoteProtocolError or OSError."""
     status, location, body = 0, b"", b""
     while len(body) < BODY_LIMIT:
         event = http.next_event()
@@ -169,7 +169,7 @@ TRIES = 3
 
 @dataclass(frozen=True, slots=True)
 class ProbeOutcome:
-    #: None: the probe could not be made, as in a container that is just ending. That says nothing about the container.
+    #: None means unknown: the probe could not be executed, e.g. in a container that is exiting.
     ok: bool | None
     output: str = ""
     #: Counts as a success, but an event reports `output`.

@@ -1,4 +1,4 @@
-"""One task for each probe of each running container. Plan and status read the verdicts as `ProbeResults`.
+"""One task for each probe of each running container. Plan and status read the results as `ProbeResults`.
 
 A probe belongs to a container id, so a restarted container starts anew. Liveness and readiness probes wait for the
 startup probe. Tasks sleep on the clock between probes, so tests can run them on virtual time.
@@ -26,7 +26,7 @@ class ProbeKind(StrEnum):
     READINESS = "Readiness"
 
 
-#: Before the first verdict: not started, alive, not ready.
+#: Before the first result: not started, alive, not ready.
 INITIAL = {ProbeKind.STARTUP: None, ProbeKind.LIVENESS: True, ProbeKind.READINESS: False}
 
 
@@ -36,9 +36,9 @@ class ProbeState:
 
     kind: ProbeKind
     probe: Probe
-    #: Its container, pod, namespace and the pod's uid.
+    #: (container name, pod name, namespace, pod UID).
     about: tuple[str, ...] = ()
-    #: How often it was successful or failed.
+    #: The number of successful and failed probes.
     counts: Counter[str] = field(default_factory=Counter)
     verdict: bool | None = None
     run: int = 0
@@ -51,7 +51,7 @@ class ProbeState:
         self.verdict = INITIAL[self.kind]
 
     def observe(self, ok: bool) -> bool:
-        """Adds a result; returns whether the verdict has changed."""
+        """Records a probe outcome; returns whether the result has changed, given the thresholds."""
         self.run = self.run + 1 if ok == self.last else 1
         self.last = ok
         threshold = self.probe.successThreshold if ok else self.probe.failureThreshold
@@ -76,7 +76,8 @@ class ProbeManager:
         """Starts and stops tasks so that exactly the pod's running containers are probed."""
         mine = self._pods.setdefault(pod.uid, {})
         running = {c.id: c for c in seen.containers if c.state == State.RUNNING}
-        ips = node_ips if pod.spec.hostNetwork else seen.sandbox.ips if seen.sandbox is not None else ()
+        sandbox_ips = seen.sandbox.ips if seen.sandbox is not None else ()
+        ips = node_ips if pod.spec.hostNetwork else sandbox_ips
         ip = ips[0] if ips else "127.0.0.1"
         for container_id in [i for i in mine if i not in running]:
             _stop(mine.pop(container_id), ProbeKind)
@@ -88,7 +89,7 @@ class ProbeManager:
     def stop_pod(self, uid: str, *, liveness_only: bool = False) -> None:
         mine = self._pods.get(uid, {}) if liveness_only else self._pods.pop(uid, {})
         for probes in mine.values():
-            # A startup probe that has ended by itself still says whether the container has started.
+            # Keep a finished startup probe: it records whether the container has started.
             going = [kind for kind, one in probes.items() if kind != ProbeKind.READINESS and not one.settled]
             _stop(probes, going if liveness_only else ProbeKind)
 
@@ -146,9 +147,12 @@ class ProbeManager:
         while not state.settled:
             began = self._clock.monotonic()
             outcome = await self._check(state.probe, target)
-            description = "warning" if outcome.warning else "" if outcome.ok else "failed"
             if outcome.ok is None:
                 description = "errored and resulted in unknown state"
+            elif outcome.warning:
+                description = "warning"
+            else:
+                description = "" if outcome.ok else "failed"
             if description:
                 reason, text = "ProbeWarning" if outcome.ok else "Unhealthy", f"{state.kind} probe {description}"
                 reference = pod_reference(pod, target.container)
@@ -171,7 +175,7 @@ def _stop(probes: dict[ProbeKind, ProbeState], kinds: Iterable[ProbeKind]) -> No
 
 
 def _known(pod: Pod, seen: RuntimeContainer, kind: ProbeKind) -> bool:
-    """Whether the API already says that this container has started, or is ready: a restarted kubelet relies on it."""
+    """Returns whether the API status shows the container as started or ready; used after a kubelet restart."""
     if kind == ProbeKind.LIVENESS:
         return False
     field = "started" if kind == ProbeKind.STARTUP else "ready"

@@ -1,4 +1,4 @@
-"""The routes of the kubelet API: logs, streams, pods, stats. `Guard` has already authorized the request."""
+"""The routes of the kubelet API: logs, streams, pods, stats. `AuthMiddleware` has already authorized the request."""
 
 import asyncio
 import os
@@ -135,7 +135,7 @@ def _stream_routes(app: FastAPI, agent: Agent, heard: LogReadOffsets) -> None:
     async def attach(request: Request, namespace: str, pod: str, container: str, uid: str = "") -> Response:
         worker = _find(agent, namespace, pod, uid)
         spec, seen = worker.pod.container(container), worker.seen.latest(container)
-        # `kubectl run -i` has read the log a moment ago, and attaches although a short command has ended meanwhile.
+        # `kubectl run -i` has just read the log, and attaches even if a short command has already exited.
         known = heard.query(seen.id) if seen is not None and spec is not None and spec.stdinOnce else ""
         if seen is None or not known:
             seen = _running(worker, container)
@@ -195,7 +195,7 @@ def _log_routes(app: FastAPI, agent: Agent, heard: LogReadOffsets) -> None:
         seen = log_source(worker, container, previous)
         path = Path(seen.log_path)
         if not await asyncio.to_thread(has_log, path):
-            raise KubeletError(404, f"the log file of container {container} is not there (any more): {path}")
+            raise KubeletError(404, f"the log file of container {container} does not exist: {path}")
 
         def runs() -> bool:
             last = worker.seen.latest(container)

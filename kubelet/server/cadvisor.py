@@ -25,7 +25,7 @@ class CadvisorRow:
     counted: CgroupStats
 
 
-#: Name, type, value for a container.
+#: (metric name, type, value getter).
 _VALUES: tuple[tuple[str, str, Callable[[CadvisorRow], float]], ...] = (
     ("container_cpu_cfs_periods_total", "counter", lambda row: row.counted.periods),
     ("container_cpu_cfs_throttled_periods_total", "counter", lambda row: row.counted.throttled_periods),
@@ -102,18 +102,31 @@ def _text(
     for name, kind, value in _VALUES:
         chosen = [row for row in rows if row.counted.quota] if name.startswith(_LIMITED) else rows
         parts.append(family(name, kind, [(row.labels, value(row)) for row in chosen]))
-    names = {"reads": "reads", "reads_bytes": "read_bytes", "writes": "writes", "writes_bytes": "written_bytes"}
+    names = {
+        "container_fs_reads_total": "reads",
+        "container_fs_reads_bytes_total": "read_bytes",
+        "container_fs_writes_total": "writes",
+        "container_fs_writes_bytes_total": "written_bytes",
+    }
     for name, field in names.items():
         found = [
             (f'{row.labels},device="{device}"', getattr(counts, field))
             for row in rows
             for device, counts in row.counted.disks.items()
         ]
-        parts.append(family(f"container_fs_{name}_total", "counter", found))
+        parts.append(family(name, "counter", found))
     every = [(f'{labels},interface="{name}"', counts) for labels, one in links for name, counts in one.items()]
-    for direction, verb in enumerate(("receive", "transmit")):
-        names = {"bytes": "bytes", "errors": "errors", "packets": "packets", "packets_dropped": "dropped"}
-        for name, field in names.items():
-            values = [(labels, getattr(counts[direction], field)) for labels, counts in every]
-            parts.append(family(f"container_network_{verb}_{name}_total", "counter", values))
+    received, transmitted = 0, 1
+    for name, direction, field in (
+        ("container_network_receive_bytes_total", received, "bytes"),
+        ("container_network_receive_errors_total", received, "errors"),
+        ("container_network_receive_packets_total", received, "packets"),
+        ("container_network_receive_packets_dropped_total", received, "dropped"),
+        ("container_network_transmit_bytes_total", transmitted, "bytes"),
+        ("container_network_transmit_errors_total", transmitted, "errors"),
+        ("container_network_transmit_packets_total", transmitted, "packets"),
+        ("container_network_transmit_packets_dropped_total", transmitted, "dropped"),
+    ):
+        values = [(labels, getattr(counts[direction], field)) for labels, counts in every]
+        parts.append(family(name, "counter", values))
     return "".join(parts)

@@ -20,14 +20,14 @@ from kubelet.volumes.volume_manager import plugin_name
 def gauges(agent: Agent, workers: Sequence[PodWorker], uses: Mapping[tuple[str, str], VolumeStats]) -> str:
     """Renders the pod, volume and certificate gauges. Blocks to read certificates.
 
-    `uses` holds volume statistics by (pod UID, volume name).
+    `volume_usage` holds volume statistics by (pod UID, volume name).
     """
     families = [*_pods(agent, workers), *_volumes(agent, workers), *_claims(workers, uses), *_certificates(agent)]
     return "".join(family.text() for family in families)
 
 
 def _gauge(name: str, about: str, values: Mapping[str, float]) -> Family:
-    """`values` by the text of their labels."""
+    """Builds a gauge family. `values` is keyed by the rendered label string."""
     return Family(name, "gauge", about, sorted(values.items()))
 
 
@@ -45,15 +45,15 @@ def _pods(agent: Agent, workers: Sequence[PodWorker]) -> Iterator[Family]:
     yield _gauge("kubelet_running_pods", "Pods with a running sandbox", {"": len(started)})
     containers = {labelled(["container_state"], [state.value]): float(count) for state, count in states.items()}
     yield _gauge("kubelet_running_containers", "Containers by their state", containers)
-    yield _gauge("kubelet_desired_pods", "Pods that shall run here", dict(Counter(map(_static, wanted))))
+    yield _gauge("kubelet_desired_pods", "Pods assigned to this node", dict(Counter(map(_static, wanted))))
     active = dict(Counter(_static(worker.pod) for worker in workers if worker.counts))
-    yield _gauge("kubelet_active_pods", "Pods that take resources of the node", active)
-    yield _gauge("kubelet_mirror_pods", "Static pods that the API shows", {"": len(agent.fleet.mirrors)})
-    yield _gauge("kubelet_working_pods", "Pods that are worked on", dict(Counter(map(_working, workers))))
+    yield _gauge("kubelet_active_pods", "Active pods, which count against the node's resources", active)
+    yield _gauge("kubelet_mirror_pods", "Mirror pods of static pods", {"": len(agent.fleet.mirrors)})
+    yield _gauge("kubelet_working_pods", "Pods with a pod worker", dict(Counter(map(_working, workers))))
     yield _gauge("kubelet_managed_ephemeral_containers", "Ephemeral containers", {"": ephemeral})
     yield _gauge("kubelet_cgroup_version", "Version of the node's cgroups", {"": agent.cgroups.version})
     last_seen = agent.clock.now() - agent.pleg.silent_for
-    yield _gauge("kubelet_pleg_last_seen_seconds", "When the runtime last answered", {"": last_seen})
+    yield _gauge("kubelet_pleg_last_seen_seconds", "When PLEG was last seen active", {"": last_seen})
 
 
 def _working(worker: PodWorker) -> str:
@@ -72,11 +72,11 @@ def _volumes(agent: Agent, workers: Sequence[PodWorker]) -> Iterator[Family]:
             counts[plugin, "desired_state_of_world"] += 1
             counts[plugin, "actual_state_of_world"] += volume.name in ready
     values = {labelled(["plugin_name", "state"], key): count for key, count in counts.items()}
-    yield _gauge("volume_manager_total_volumes", "Volumes of this node's pods, by what holds them", values)
+    yield _gauge("volume_manager_total_volumes", "Volumes of this node's pods, by plugin and state", values)
 
 
 def _claims(workers: Sequence[PodWorker], uses: Mapping[tuple[str, str], VolumeStats]) -> Iterator[Family]:
-    """A claim that several pods use is reported once."""
+    """Yields the kubelet_volume_stats_* gauges. A PVC that several pods use is reported once."""
     found: dict[str, VolumeStats] = {}
     for pod in (worker.pod for worker in workers):
         for volume in pod.spec.volumes or ():
@@ -84,16 +84,14 @@ def _claims(workers: Sequence[PodWorker], uses: Mapping[tuple[str, str], VolumeS
             if use is not None and claim:
                 found[labelled(["namespace", "persistentvolumeclaim"], [pod.metadata.namespace, claim])] = use
     for name, field, about in (
-        ("capacity_bytes", "capacity", "Size of a claim's volume"),
-        ("available_bytes", "available", "What is free of it"),
-        ("used_bytes", "used", "What is used of it"),
-        ("inodes", "inodes", "The most files it can hold"),
-        ("inodes_free", "inodes_free", "How many more it can hold"),
-        ("inodes_used", "inodes_used", "How many it holds"),
+        ("kubelet_volume_stats_capacity_bytes", "capacity", "Capacity of the volume in bytes"),
+        ("kubelet_volume_stats_available_bytes", "available", "Available bytes in the volume"),
+        ("kubelet_volume_stats_used_bytes", "used", "Used bytes in the volume"),
+        ("kubelet_volume_stats_inodes", "inodes", "Maximum number of inodes in the volume"),
+        ("kubelet_volume_stats_inodes_free", "inodes_free", "Free inodes in the volume"),
+        ("kubelet_volume_stats_inodes_used", "inodes_used", "Used inodes in the volume"),
     ):
-        yield _gauge(
-            f"kubelet_volume_stats_{name}", about, {labels: getattr(use, field) for labels, use in found.items()}
-        )
+        yield _gauge(name, about, {labels: getattr(use, field) for labels, use in found.items()})
 
 
 def _certificates(agent: Agent) -> Iterator[Family]:
@@ -106,4 +104,4 @@ def _certificates(agent: Agent) -> Iterator[Family]:
     for kind, certificate in found.items():
         if certificate:
             name, left = f"kubelet_certificate_manager_{kind}_ttl_seconds", certificate_files.end(certificate)
-            yield _gauge(name, f"Seconds until the {kind} certificate ends", {"": left - agent.clock.now()})
+            yield _gauge(name, f"Seconds until the {kind} certificate expires", {"": left - agent.clock.now()})

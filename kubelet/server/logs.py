@@ -15,7 +15,7 @@ from kubelet.containers.config import OWN_PARTS
 CHUNK = 1 << 16
 #: Seconds between checks of a log that a client follows.
 FOLLOW_POLL = 0.1
-#: An attach so many seconds after a client has read the log counts as the same client's.
+#: An attach within this many seconds of a log read is attributed to the same client.
 READ_OFFSET_TTL = 10.0
 
 
@@ -159,7 +159,7 @@ class LogReadOffsets:
 async def read_log(
     path: Path, options: LogOptions, clock: Clock, runs: Callable[[], bool], told: Callable[[int], None] | None = None
 ) -> AsyncIterator[bytes]:
-    """Streams a container log, with `follow` until the container exits. Finally calls `told` with the file offset."""
+    """Streams a container log, with `follow` until the container exits. Calls `on_done` with the final offset."""
     chosen = LineFilter(options)
     file: BinaryIO = await asyncio.to_thread(open_log, path)
     successor: BinaryIO | None = None
@@ -186,7 +186,8 @@ async def read_log(
                     await clock.sleep(FOLLOW_POLL)
                     continue
                 if alive:
-                    # Until the log has changed or its container has ended; without a thread, since many may follow.
+                    # Poll until the log changes or the container exits. No thread is used, since there may be many
+                    # followers.
                     read, silent = file.tell(), True
                     while silent:
                         await clock.sleep(FOLLOW_POLL)
@@ -215,7 +216,7 @@ def _is_at(path: Path, file: os.stat_result) -> bool:
 
 
 def _successor(path: Path, file: BinaryIO) -> BinaryIO | None:
-    """The new log file, if the runtime has started one after a rotation."""
+    """Opens the new log file if the log has been rotated; otherwise returns None."""
     try:
         return None if _is_at(path, os.fstat(file.fileno())) else open_log(path)
     except OSError:

@@ -9,11 +9,24 @@ from kubelet.server.stats import StatsProvider
 from serving.delegated_auth import AuthorizationUnavailableError, DelegatedAuth, ResourceAttributes
 from serving.health import send_response
 
-#: By the first part of the path. For those of `_FINE`, the permission `proxy` is enough, too.
-_SUBRESOURCES = {"logs": "log"} | {name: name for name in ("stats", "metrics", "checkpoint", "statusz", "flagz")}
-_FINE = {name: name for name in ("healthz", "pods", "configz", "images")} | dict.fromkeys(
-    ("runningPods", "runningpods"), "pods"
-)
+#: The Node subresource that authorizes a request, by the first path segment.
+_SUBRESOURCES = {
+    "logs": "log",
+    "stats": "stats",
+    "metrics": "metrics",
+    "checkpoint": "checkpoint",
+    "statusz": "statusz",
+    "flagz": "flagz",
+}
+#: Fine-grained subresources, for which permission on nodes/proxy is sufficient, too.
+_FINE_GRAINED = {
+    "healthz": "healthz",
+    "pods": "pods",
+    "configz": "configz",
+    "images": "images",
+    "runningPods": "pods",
+    "runningpods": "pods",
+}
 VERBS = {"POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
 
 
@@ -22,7 +35,7 @@ def subresources(path: str) -> list[str]:
     first = path.removeprefix("/").partition("/")[0]
     if first in _SUBRESOURCES:
         return [_SUBRESOURCES[first]]
-    return [_FINE[first], "proxy"] if first in _FINE else ["proxy"]
+    return [_FINE_GRAINED[first], "proxy"] if first in _FINE_GRAINED else ["proxy"]
 
 
 CHECKS = ("ping", "log", "syncloop")
@@ -92,6 +105,7 @@ class AuthMiddleware:
             await self._app(scope, receive, send)
 
     async def _refusal(self, scope: Any) -> tuple[int, str] | None:
+        """Returns (status code, message) if the request is denied; otherwise None."""
         user = await self._auth.authenticate_request(scope)
         if user is None:
             return 401, "Unauthorized"

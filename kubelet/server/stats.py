@@ -16,7 +16,7 @@ from skiff_pb.cri import runtime_pb2 as cri
 FIRST_GAP = 0.5
 #: Requests within this time after a measurement get its sample.
 FRESH_SECONDS = 1.0
-#: Gets the id or name of something that uses the CPU, and its seconds; returns the cores since the previous sample.
+#: Takes a container ID or process name and its CPU seconds; returns the average cores used since the previous sample.
 Rate = Callable[[str, float], float]
 
 
@@ -47,11 +47,11 @@ class StatsSample:
     at: float
     containers: tuple[Usage, ...] = ()
     node: Usage = Usage()
-    #: Memory.
+    #: In bytes.
     node_available: int = 0
     disk: FilesystemStats = field(default_factory=lambda: FilesystemStats(0, 0, 0, 0))
     images_disk: int = 0
-    #: `kubelet`, and `runtime` for the process that serves its calls.
+    #: The `kubelet` process, and the CRI server process as `runtime`.
     services: tuple[Usage, ...] = ()
 
 

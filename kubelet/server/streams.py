@@ -10,7 +10,7 @@ from serving.http_proxy import proxy_request
 from serving.protocol import Upgrade
 
 CONNECT_SECONDS = 10.0
-#: Headers that are not passed on: the runtime's URL is enough to use it, and a client's credentials are not for it.
+#: Headers that are not forwarded: the runtime's URL is its own credential, and client credentials must not leak.
 _DROPPED = {b"host", b"authorization", b"content-length"}
 
 

@@ -11,7 +11,7 @@ from kubelet.volumes.usage import VolumeStats
 
 
 def volume_stats(pod: Pod, uses: Mapping[tuple[str, str], VolumeStats]) -> list[Obj]:
-    """Returns a pod's VolumeStats entries. `uses` is keyed by (pod UID, volume name)."""
+    """Returns a pod's VolumeStats entries. `usages` is keyed by (pod UID, volume name)."""
     found: list[Obj] = []
     for volume in pod.spec.volumes or ():
         use = uses.get((pod.uid, volume.name))
@@ -88,7 +88,7 @@ def _filesystem(use: VolumeStats) -> Obj:
 
 
 def _use(stamp: str, *uses: Usage) -> Obj:
-    """Their sum."""
+    """Returns the `cpu` and `memory` fields for the sum of `usages`."""
     rate, seconds = sum(use.cpu_rate for use in uses), sum(use.cpu_seconds for use in uses)
     return {
         "cpu": {"time": stamp, "usageNanoCores": int(rate * 1e9), "usageCoreNanoSeconds": int(seconds * 1e9)},

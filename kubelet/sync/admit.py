@@ -42,16 +42,16 @@ class NodeAdmissionInfo:
     #: Pressure conditions that are true.
     pressures: Sequence[str] = ()
     sysctls: AllowedSysctls = field(default_factory=lambda: allowed_sysctls(""))
-    #: Whether the kernel has it enabled.
+    #: Whether AppArmor is enabled in the kernel.
     apparmor: bool = False
     #: Whether the runtime supports supplementalGroupsPolicy.
     strict_groups: bool = True
-    #: Whether containers have CPUs for themselves, which stay the same.
+    #: Whether the CPU manager policy is `static`; exclusive CPUs cannot be resized.
     static_cpus: bool = False
 
 
 def admit(pod: Pod, others: Iterable[Pod], node: NodeAdmissionInfo) -> PodFailure | None:
-    """Returns why a pod is rejected, or None to admit it. `others` are the admitted pods that have not terminated."""
+    """Returns why a pod is rejected, or None to admit it. `admitted_pods` excludes terminated pods."""
     wanted_os = (pod.spec.nodeSelector or {}).get("kubernetes.io/os")
     if wanted_os is not None and wanted_os != node.labels.get("kubernetes.io/os", "linux"):
         return PodFailure(
@@ -72,7 +72,10 @@ def admit(pod: Pod, others: Iterable[Pod], node: NodeAdmissionInfo) -> PodFailur
 
 
 def _pressures(pod: Pod, node: NodeAdmissionInfo) -> PodFailure | None:
-    """With memory pressure only, the node still accepts pods that request memory, and those that tolerate the taint."""
+    """Rejects non-critical pods under node pressure.
+
+    Memory pressure alone rejects only BestEffort pods that do not tolerate its taint.
+    """
     if not node.pressures or is_critical(pod):
         return None
     if tuple(node.pressures) == (eviction_thresholds.MEMORY,):
@@ -83,7 +86,7 @@ def _pressures(pod: Pod, node: NodeAdmissionInfo) -> PodFailure | None:
 
 
 def _unprotected(pod: Pod, node: NodeAdmissionInfo) -> PodFailure | None:
-    """A pod must not run without a security feature that it needs and this node lacks."""
+    """Rejects a pod that needs a sysctl or security feature that this node does not support."""
     if text := node.sysctls.complaint(pod):
         return PodFailure("SysctlForbidden", f"forbidden sysctl: {text}")
     if pod.spec.securityContext.supplementalGroupsPolicy == "Strict" and not node.strict_groups:
@@ -104,7 +107,7 @@ def check_resource_fit(pod: Pod, used: ResourceList, count: int, node: NodeAdmis
     offered, used = {"pods": 110, **node.allocatable}, {**used, "pods": Quantity.of(count)}
     claimed = {resource for _, resource in pod.claimed}
     for name, wanted in ({"pods": Quantity.of(1)} | pod_requests(pod)).items():
-        # Only the node itself could provide the others. Extended resources may be cluster-wide, or of a claimed device.
+        # Native resources can only come from the node. Extended resources may be cluster-wide, or provided by DRA.
         is_own = "cpu" in node.allocatable and ("/" not in name or "kubernetes.io/" in name)
         if not wanted or name in claimed or not (is_own or name in offered):
             continue
@@ -137,10 +140,12 @@ def preemption_victims(pod: Pod, others: Sequence[Pod], node: NodeAdmissionInfo)
         filter(is_less, others), key=lambda one: [requests[one.uid].get(n, ZERO) for n in ("memory", "cpu")]
     )
     found = []
-    for order in (small_first[::-1], small_first):  # spares each one that need not end
+    for order in (small_first[::-1], small_first):  # reprieve each pod that need not be preempted
         ended = small_first
         for one in sorted(order, key=lambda one: ("Guaranteed", "Burstable", "BestEffort").index(qos_class(one))):
-            ended = left if fits(left := [other for other in ended if other is not one]) else ended
+            left = [other for other in ended if other is not one]
+            if fits(left):
+                ended = left
         found.append(ended)
     return min(found, key=len) if fits(small_first) else []
 
@@ -157,7 +162,7 @@ def _affinity(pod: Pod, node: NodeAdmissionInfo) -> PodFailure | None:
 
 
 def _ports(pod: Pod, others: Iterable[Pod]) -> PodFailure | None:
-    """Two pods cannot use the same host port; a port without an address occupies it on all addresses."""
+    """Rejects a pod with a conflicting hostPort. A port without hostIP occupies all addresses."""
     wanted = host_ports_of(pod)
     for taken in [port for other in others for port in host_ports_of(other)] if wanted else ():
         for port in wanted:
@@ -173,7 +178,7 @@ def host_ports_of(pod: Pod) -> list[Port]:
 
 
 def _taints(pod: Pod, node: NodeAdmissionInfo) -> PodFailure | None:
-    """Only NoExecute counts here, and not for static pods, which belong to the node."""
+    """Rejects a pod that does not tolerate a NoExecute taint. Static pods are exempt."""
     if pod.is_static:
         return None
     for taint in msgspec.convert(node.taints, list[Taint]):

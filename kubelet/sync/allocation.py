@@ -28,11 +28,11 @@ class PodAllocation:
         #: The pod as it is in the API.
         self.wanted = pod
         self.pod = _with_resources(pod, *_resources_from_status(pod))
-        #: Why a resize has to wait, with the reason `Deferred` or `Infeasible`, and since when.
+        #: (`Deferred` or `Infeasible`, message) while a resize is pending, and since when.
         self.pending: tuple[str, str] | None = None
         self.since = math.inf
         self._generation = 0
-        #: Nobody has told yet that the last resize is complete.
+        #: A resize was accepted, and its completion has not been reported yet.
         self._granted = False
 
     @property
@@ -118,7 +118,7 @@ def grant_resizes(
 ) -> list[PodAllocation]:
     """Accepts the pending resizes that fit. Returns the allocations that changed.
 
-    `give` reserves a pod's resources, or returns why it cannot. A resize may grow one resource and shrink another, so
+    `reserve` takes a pod's resources, or returns why it cannot. A resize may grow one resource and shrink another, so
     the rest are retried after each success.
     """
     left = sorted(waiting, key=lambda allocation: allocation.urgency)
@@ -154,7 +154,10 @@ def _tables(resources: Resources) -> Obj:
 
 
 def _with_resources(pod: Pod, members: dict[str, Resources], whole: Resources | None) -> Pod:
-    """`members`: by the names of containers; others keep their resources. Returns the same pod if nothing differs."""
+    """Returns the pod with its resources replaced, or the same object if nothing differs.
+
+    `container_resources` is keyed by container name; other containers keep their resources.
+    """
 
     def given(containers: list[Container]) -> list[Container]:
         return [structs.replace(one, resources=members.get(one.name, one.resources)) for one in containers]
@@ -172,7 +175,7 @@ def _with_resources(pod: Pod, members: dict[str, Resources], whole: Resources | 
 
 
 def _resources_from_status(pod: Pod) -> tuple[dict[str, Resources], Resources | None]:
-    """The resources that containers and the pod as a whole have by the pod's status."""
+    """Returns the container and pod-level resources recorded in the pod's status."""
     names = {container.name for container in pod.lasting}
     entries = [*(pod.status.get("initContainerStatuses") or ()), *(pod.status.get("containerStatuses") or ())]
     members = {

@@ -16,9 +16,9 @@ OWNED = (
     *("AllContainersRestarting", *TRANSIENT_CONDITIONS),
 )
 
-#: The reason of the condition DisruptionTarget if the kubelet ends a pod; others write this condition, too.
+#: The DisruptionTarget reason when the kubelet terminates a pod. Other components set this condition, too.
 EVICTED = "TerminationByKubelet"
-#: The reasons of conditions that are over with the pod, by its phase.
+#: The reason on conditions of a terminated pod, by phase.
 _ENDED = {"Succeeded": "PodCompleted", "Failed": "PodFailed"}
 
 
@@ -39,18 +39,18 @@ class StatusInputs:
     runtime_name: str = "containerd"
     #: The pod will not start containers again: it is being deleted, was evicted, or exceeded its deadline.
     terminal: bool = False
-    #: Why the kubelet itself ends the pod.
+    #: Set if the kubelet itself terminates the pod.
     verdict: PodFailure | None = None
-    #: Whether the pod's runtime can make mounts below a mount read-only, too.
+    #: Whether the pod's runtime supports recursive read-only mounts.
     recursive_read_only: bool = False
     #: The resources of containers that were resized since their start, by id, and why a resize has failed.
     resized: Mapping[str, str] = field(default_factory=dict)
     resize_error: str = ""
-    #: Whether the resources of the pod as a whole may not have been applied yet.
+    #: Whether pod-level resources may not have been applied yet.
     resize_pending: bool = False
-    #: Why a resize has to wait for room on the node.
+    #: (reason, message) of a Deferred or Infeasible resize.
     resize_waits: tuple[str, str] | None = None
-    #: The health of devices of plugins, by container.
+    #: Device health by container name.
     devices: Mapping[str, list[Obj]] = field(default_factory=dict)
 
 
@@ -69,7 +69,7 @@ def pod_conditions(
         "ContainersReady": containers_ready,
         "PodScheduled": _condition(True),
     }
-    if can_restart_all(pod):  # whether one has restarted the whole pod, and others have not started again yet
+    if can_restart_all(pod):  # true from the triggering exit until the containers have started again
         latest, began = (given.seen.latest(one.name) for one in pod.members), restarted_at(pod, given.seen)
         wanted["AllContainersRestarting"] = _condition(False, _ENDED.get(phase, ""))
         if phase not in _ENDED and any(last is not None and is_outdated(last, began) for last in latest):

@@ -63,5 +63,5 @@ def _remove_files(container: RuntimeContainer) -> None:
         try:
             file.unlink(missing_ok=True)
         except OSError as error:
-            # The pod's end does not wait for this: its whole directory is removed then.
-            log.warning("cannot remove %s of an ended container: %s", file, error)
+            # This does not block pod termination, which removes the whole directory anyway.
+            log.warning("cannot remove %s of an exited container: %s", file, error)

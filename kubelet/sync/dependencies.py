@@ -31,9 +31,9 @@ from skiff_pb.cri import runtime_pb2 as cri
 
 @dataclass(slots=True)
 class NodeState:
-    """The present state of the node; some parts write it, others read it."""
+    """The node's current state, shared between kubelet components."""
 
-    #: The Node object's; "" while there is none.
+    #: The Node's UID; "" while the Node does not exist.
     uid: str = ""
     ips: tuple[str, ...] = ()
     labels: dict[str, str] = field(default_factory=dict)
@@ -43,7 +43,7 @@ class NodeState:
     network_complaint: str = ""
     runtime_complaint: str = ""
     runtime_name: str = "containerd"
-    #: What the runtime can do, by handler.
+    #: Runtime features by handler name.
     handlers: dict[str, cri.RuntimeHandlerFeatures] = field(default_factory=dict)
     strict_groups: bool = True
     #: Conditions such as MemoryPressure that are true now.

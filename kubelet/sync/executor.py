@@ -1,4 +1,4 @@
-"""Carries out PodActions with CRI calls. What is impossible now gets a waiting reason, and is planned again."""
+"""Executes PodActions with CRI calls. A container that cannot start gets a waiting reason and is retried."""
 
 import logging
 from dataclasses import dataclass, field, replace
@@ -27,9 +27,9 @@ from skiff_pb.cri import runtime_pb2 as cri
 
 log = logging.getLogger(__name__)
 SANDBOX_RETRY = 5.0
-#: A younger sandbox is not replaced yet: each one may end at once, as with a memory limit that is too small for it.
+#: A younger sandbox is not recreated yet: each one may exit immediately, e.g. if the memory limit is too low.
 SANDBOX_PAUSE = 1.0
-#: As the metrics call them.
+#: Values of the `container_type` metric label.
 CONTAINER_TYPES = {
     "container": "container",
     "init": "init_container",
@@ -44,7 +44,7 @@ class SyncResult:
 
     waiting: dict[str, Waiting] = field(default_factory=dict)
     retry_at: float = 0.0
-    #: The next round follows at once, so this must not be true each time that the same failure repeats.
+    #: Triggers another sync immediately, so a repeating failure must not set it.
     changed: bool = False
 
 
@@ -98,7 +98,7 @@ class PodActionExecutor:
             handler = await self._handler(pod, seen)
             features = self._parts.state.features(handler)
             if pod.spec.hostUsers is False:
-                # with the host's users, it would have more privileges than it may
+                # In the host's user namespace, the pod would have more privileges than requested.
                 if not features.user_namespaces:
                     whose = f"RuntimeClass handler {handler!r}" if handler else "runtime"
                     raise ConfigError(f"can't set `spec.hostUsers: false`, {whose} does not support user namespaces")
@@ -112,7 +112,7 @@ class PodActionExecutor:
                 progress.changed = True
             policies = not pod.spec.hostNetwork and await self._parts.announcer.announce(pod, sandbox_id, ips)
             if policies and actions.create_sandbox:
-                return None  # the next round reports the address first: other nodes need it for their rules
+                return None  # the next sync reports the pod IP first: other nodes need it for their rules
             is_recursive = features.recursive_read_only_mounts
             return SandboxContext(
                 sandbox_id, config, ips, recursive_read_only=is_recursive, decided_at=decided_at(pod, seen)
@@ -133,7 +133,7 @@ class PodActionExecutor:
         """
         if not pod.spec.runtimeClassName:
             return ""
-        if seen.sandbox is not None and seen.sandbox.handler:  # a class cannot change it, and the apiserver may be away
+        if seen.sandbox is not None and seen.sandbox.handler:  # immutable; the apiserver may be down
             return seen.sandbox.handler
         response = await self._parts.api.get(f"/apis/node.k8s.io/v1/runtimeclasses/{pod.spec.runtimeClassName}")
         return str(response.get("handler") or "")
@@ -145,7 +145,7 @@ class PodActionExecutor:
             ip = seen.sandbox.ips[0] if seen.sandbox is not None and seen.sandbox.ips else ""
             try:
                 await self._parts.stopper.stop_container(pod, target, message=kill.message, cause=kill.cause, pod_ip=ip)
-                progress.changed |= target.state is State.RUNNING  # others may stay as they are
+                progress.changed |= target.state is State.RUNNING  # other states may not change
             except CriError as failure:
                 log.warning("cannot stop %s of %s: %s", kill.name, pod.full_name, failure)
                 progress.retry_at = self._parts.clock.now() + SANDBOX_RETRY

@@ -44,7 +44,7 @@ class SandboxContext:
     sandbox: cri.PodSandboxConfig
     pod_ips: tuple[str, ...] = ()
     target_id: str = ""
-    #: Whether the runtime can make mounts below a mount read-only, too.
+    #: Whether the runtime supports recursive read-only mounts.
     recursive_read_only: bool = False
     #: See `RuntimeContainer`.
     decided_at: float = 0.0
@@ -66,7 +66,7 @@ class ContainerLauncher:
             await self._parts.runtime.start_container(container_id)
         except CriError as failure:
             if start.created and failure.code is Code.FAILED_PRECONDITION:
-                return  # it was started after all; the next round sees what has become of it
+                return  # already started; the next sync observes its state
             self._parts.events.event(reference, WARNING, "Failed", f"Error: {failure.message}")
             raise LaunchError("RunContainerError", failure.message, self._parts.clock.now() + 10) from failure
         self._parts.events.event(reference, NORMAL, "Started", "Container started")
@@ -86,10 +86,10 @@ class ContainerLauncher:
         except CriError as failure:
             self._parts.events.event(reference, WARNING, "Failed", f"Error: {failure.message}")
             raise LaunchError("CreateContainerError", failure.message, self._parts.clock.now() + 5) from failure
-        # Collectors such as Fluent Bit look for logs there, and read in the name whose log it is.
+        # Log collectors such as Fluent Bit read these symlinks and take the pod and container from the file name.
         logs, meta = self._parts.settings.pod_log_dir, pod.metadata
         link = logs.parent / "containers" / f"{meta.name}_{meta.namespace}_{container.name}-{container_id}.log"
-        with contextlib.suppress(OSError):  # the container runs without it, too
+        with contextlib.suppress(OSError):  # best effort
             link.parent.mkdir(exist_ok=True)
             link.symlink_to(f"{log_directory(f'../{logs.name}', pod)}/{config.log_path}")
         return container_id
@@ -118,7 +118,7 @@ class ContainerLauncher:
             raise LaunchError("ErrImagePull", error.message, self._parts.clock.now() + 5) from error
 
     async def _volume_images(self, pod: Pod, container: Container, site: SandboxContext) -> dict[str, str]:
-        """The ids of the images that the container mounts as volumes, by volume; each is pulled by its own policy."""
+        """Pulls the container's image volumes, each by its own pull policy. Returns image IDs by volume name."""
         mounted = {mount.name for mount in container.volumeMounts or ()}
         found = {}
         for volume in pod.spec.volumes or ():

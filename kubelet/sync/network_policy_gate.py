@@ -25,9 +25,9 @@ class PolicyTimeoutError(Exception):
 
 class NetworkPolicyGate:
     def __init__(self, path: Path | None, node_name: str, clock: Clock) -> None:
-        """Without a path nothing is announced: another program enforces policies and watches pods itself."""
+        """Without `path` the gate is disabled: another component enforces NetworkPolicies and watches pods itself."""
         self._path, self._node_name, self._clock = path, node_name, clock
-        #: Ids of sandboxes, the newest last.
+        #: IDs of confirmed sandboxes, newest last.
         self._done: dict[str, None] = {}
 
     async def announce(self, pod: Pod, sandbox_id: str, addresses: Sequence[str]) -> bool:
@@ -60,4 +60,4 @@ async def _request(path: Path, request: bytes) -> dict[str, Any]:
                 writer.write(request)
                 return msgspec.json.decode(await reader.readline(), type=dict[str, Any])
     except (OSError, TimeoutError, msgspec.DecodeError) as error:
-        return {"error": str(error) or "no answer"}
+        return {"error": str(error) or "timed out"}

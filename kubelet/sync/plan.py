@@ -1,8 +1,8 @@
-"""The kubelet's core: `compute_pod_actions(pod, seen, ...)` says what to do for a pod, and does nothing.
+"""The kubelet's core: `compute_pod_actions` decides what a pod sync must do. Pure.
 
-Its inputs are the pod from the API, the runtime's report, the probes' verdicts, restart delays and the time. Its result
-is a PodActions value, which is carried out in the order: kill, sandbox, init containers, containers. Every event leads
-to a new plan, so each plan only reaches until the next event (one ordinary init container at a time).
+Its inputs are the API pod, the runtime status, probe results, restart back-off and the time. The resulting PodActions
+are executed in order: kills, sandbox, init containers, containers. Every event triggers a new plan, so a plan covers
+only the next step (one regular init container at a time).
 """
 
 from dataclasses import dataclass, field
@@ -14,10 +14,10 @@ from kubelet.containers.resources import resize_requires_restart, resources_text
 from kubelet.pod import Container, Pod
 from kubelet.runtime_state import ProbeResults, RuntimeContainer, RuntimePod, RuntimeSandbox, State, Waiting
 
-#: A container's rule may restart its whole pod (KEP-5307, KEP-5532). That need not be stored: the restart began at the
-#: end of this container, and attempts from before that time no longer count.
+#: A container's rule may restart its whole pod (KEP-5307, KEP-5532). No state is stored for that: the restart begins
+#: when the container exits, and earlier attempts no longer count.
 RESTART_ALL = "RestartAllContainers"
-#: The reason in the status of a container that was ended because another one restarts the pod.
+#: The status reason of a container that was killed because another one restarts the pod.
 RESTARTING = "RestartingAllContainers"
 
 
@@ -68,7 +68,7 @@ def decided_at(pod: Pod, seen: RuntimePod) -> float:
 
 
 def killed_by_pod_restart(container: Container, attempt: RuntimeContainer, since: float) -> bool:
-    """Returns whether the container was ended by the pod's restart, and not by a fault of its own."""
+    """Returns whether the container was killed by a pod restart, rather than exiting by itself."""
     ended_by_it = attempt.finished_at >= since and not restarts_all(container, attempt)
     return is_outdated(attempt, since) and ended_by_it
 
@@ -97,7 +97,8 @@ RESIZE = "resize"
 class ContainerToKill:
     """A container to kill.
 
-    `cause` is RESTART, RESIZE, or the failed probe ("liveness", "startup"), whose own grace period applies.
+    `cause` is CAUSE_RESTART_ALL, CAUSE_RESIZE, or the failed probe ("liveness", "startup"), whose own grace period
+    applies.
     """
 
     container_id: str
@@ -117,7 +118,7 @@ class PodActions:
     sandbox_id: str = ""
     kills: tuple[ContainerToKill, ...] = ()
     starts: tuple[ContainerToStart, ...] = ()
-    #: Containers that wait for a delay; plan again at the earliest `until`.
+    #: Containers in back-off; plan again at the earliest `until`.
     waiting: dict[str, Waiting] = field(default_factory=dict)
 
     @property
@@ -171,7 +172,7 @@ def _plan_new_sandbox(pod: Pod, seen: RuntimePod, attempt: int) -> PodActions:
         for one, last in pairs
         if not _is_over(pod, one, last)
     ]
-    # All containers are done, or some have begun with policy Never: the pod needs no new sandbox.
+    # All containers are done, or some have started under restartPolicy Never: the pod needs no new sandbox.
     if not starts or (seen.containers and pod.spec.restartPolicy == "Never"):
         return PodActions(kill_pod=True)
     if pod.spec.initContainers:
@@ -203,7 +204,7 @@ class _PlanBuilder:
     now: float
     backoff: Backoff
     probed: ProbeResults
-    #: When a container ended that restarts the whole pod. Attempts from before do not count.
+    #: When a container exit last triggered RestartAllContainers. Earlier attempts do not count.
     since: float = 0.0
     kills: list[ContainerToKill] = field(default_factory=list)
     starts: list[ContainerToStart] = field(default_factory=list)
@@ -211,7 +212,7 @@ class _PlanBuilder:
     finished: bool = False
 
     def _here(self, name: str) -> RuntimeContainer | None:
-        """The container's latest attempt if it belongs to the present sandbox, and to the time since all restarted."""
+        """Returns the container's latest attempt, unless it predates the current sandbox or the last pod restart."""
         last = self.seen.latest(name)
         if last is None or last.sandbox_id not in ("", self.sandbox.id) or is_outdated(last, self.since):
             return None
@@ -233,8 +234,8 @@ class _PlanBuilder:
         """Plans the init containers. Returns True while regular containers must not start: init is running or has
         failed.
         """
-        # Init containers before the last one that has begun are done: sidecars may fail, and records may be gone, since
-        # then.
+        # Init containers before the last started container count as done, even if a sidecar has since failed or their
+        # records are gone.
         begun = max((at for at, one in enumerate(self.pod.members) if self._here(one.name) is not None), default=-1)
         for at, container in enumerate(self.pod.spec.initContainers or ()):
             last = self._here(container.name)
@@ -277,7 +278,7 @@ class _PlanBuilder:
         return False
 
     def plan_containers(self) -> int:
-        """Plans the ordinary containers; returns how many of them run on or start again. No others keep a pod alive."""
+        """Plans the regular containers. Returns how many keep running or will start; only those keep a pod alive."""
         keep = -len(self.starts) - len(self.waiting)
         for container in self.pod.spec.containers:
             last = self._here(container.name)
@@ -305,7 +306,7 @@ class _PlanBuilder:
         return 0
 
     def _resized(self, container: Container, kind: str, last: RuntimeContainer) -> bool:
-        """Restarts a container whose new resources need it."""
+        """Plans a restart if the container's resizePolicy requires one, and returns whether it does."""
         if not resize_requires_restart(self.pod, container, last):
             return False
         self.kills.append(
@@ -337,7 +338,7 @@ class _PlanBuilder:
 
     def _start_now(self, container: Container, kind: str, last: RuntimeContainer | None) -> None:
         if last is not None and last.state is State.CREATED and self._here(container.name) is last:
-            # Its start may be under way, though the response was lost: with a second container, it would run twice.
+            # A start may be in progress with its response lost; creating a second container would run it twice.
             if not _is_changed(container, last):
                 self.starts.append(ContainerToStart(container.name, last.attempt, kind, last.id))
                 return
@@ -348,7 +349,7 @@ class _PlanBuilder:
 
     def _start_after_backoff(self, container: Container, kind: str, last: RuntimeContainer) -> None:
         exited = self.seen.exited(container.name)
-        if exited is None:  # it is only now stopped for the first time
+        if exited is None:  # first restart: no back-off
             self._start_now(container, kind, last)
             return
         ended = exited.finished_at or self.now

@@ -82,7 +82,7 @@ class Pleg:
     async def _stream(self) -> bool:
         """Runs until the stream ends or the next full list is due. Returns False if the runtime has no event stream."""
         self._streaming = True
-        again = spawn(self._look_again(), "pleg: what came before the stream")
+        again = spawn(self._look_again(), "pleg: relist after the event stream started")
         try:
             async with asyncio.timeout(EVENTED_RELIST), contextlib.aclosing(self._runtime.events()) as events:
                 async for event in events:

@@ -26,7 +26,7 @@ def compare(before: Pod, after: Pod) -> PodDiff:
 
 
 def _view(pod: Pod) -> tuple[object, object, int | None]:
-    """What is wanted; the part of the status that others write; and the grace period of a pod that is being deleted."""
+    """Returns (desired state, status fields written by others, deletion grace period or None)."""
     meta = pod.metadata
     grace = (meta.deletionGracePeriodSeconds or 0) if meta.deletionTimestamp is not None else None
     wanted = pod.spec, meta.labels, meta.annotations, meta.generation, meta.deletionTimestamp, grace

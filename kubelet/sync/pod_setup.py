@@ -1,4 +1,4 @@
-"""What a pod's containers need before they start: its cgroup and its volumes."""
+"""Sets up and tears down a pod's cgroup and volumes."""
 
 import asyncio
 from dataclasses import dataclass, replace
@@ -14,7 +14,8 @@ from kubelet.sync.dependencies import KubeletDependencies
 from kubelet.volumes.payload import AttachLimitError, VolumeError, VolumePendingError
 
 VOLUME_RETRY = 2.0
-#: The longest pause between events about a failing volume: a pod may cause only 25 events, and later ones need room.
+#: The maximum interval between events about a failing volume. They back off because a pod has a budget of only 25
+#: events.
 MAX_EVENT_INTERVAL = 122.0
 
 
@@ -41,12 +42,12 @@ class MountEventBackoff:
 
 
 class PodSetup:
-    """Writes what a pod needs before its first container: cgroup, volumes, secrets."""
+    """Sets up what a pod needs before its first container starts: cgroup, volumes, Secrets."""
 
     def __init__(self, parts: KubeletDependencies) -> None:
-        #: Must be written again, even if no container is started.
+        #: Setup must run again, even if no container is started.
         self.is_stale = True
-        #: Why the pod has to run elsewhere.
+        #: Set if the pod must be rejected from this node.
         self.refusal: PodFailure | None = None
         self._parts = parts
         self._complaint = MountEventBackoff()
@@ -55,10 +56,10 @@ class PodSetup:
         """Sets up a pod's cgroup and volumes. Returns False if a volume is not ready: retry after VOLUME_RETRY."""
         parts = self._parts
         ips = seen.sandbox.ips if seen.sandbox is not None else ()
-        # Reset before writing, so that a change during the write causes another round.
+        # Reset first, so that a change during setup triggers another sync.
         self.is_stale = False
         self.refusal = None
-        # Side by side: the kernel makes the cgroup while the apiserver makes the token.
+        # Concurrently: the kernel creates the cgroup while the apiserver issues the token.
         cgroup, volumes = await asyncio.gather(
             self._write_cgroup(pod, is_new=seen.sandbox is None), parts.volumes.set_up(pod, ips), return_exceptions=True
         )

@@ -37,7 +37,7 @@ class PodWorkers:
     """Runs one worker per pod and cleans up orphaned pods. Upstream: pkg/kubelet/pod_workers.go."""
 
     def __init__(self, parts: KubeletDependencies, synced: asyncio.Event) -> None:
-        """`synced` is set when all pods of the API are known. Some of the parts need this fleet and are made later."""
+        """`synced` is set once all API pods are known. Some of `deps` depend on this object and are created later."""
         self._parts = parts
         self.workers: dict[str, PodWorker] = {}
         self._synced = synced
@@ -50,7 +50,7 @@ class PodWorkers:
         self._finished: set[str] = set()
 
     def counted(self, besides: str = "") -> list[Pod]:
-        """Pods that use resources of the node, without the one with the uid `besides`."""
+        """Returns the pods that count against the node's resources, except `exclude_uid`."""
         return [worker.pod for uid, worker in self.workers.items() if worker.counts and uid != besides]
 
     def find(self, namespace: str, name: str, uid: str = "") -> PodWorker | None:
@@ -69,7 +69,7 @@ class PodWorkers:
         if old is not None and (new is None or new.uid != old.uid):
             self.on_change(old.uid, None)
         if new is not None:
-            if new.is_static and not new.is_mirror:  # only the kubelet may say so: such pods pass most checks
+            if new.is_static and not new.is_mirror:  # spoofed annotation: static pods bypass most checks
                 own = {**(new.metadata.annotations or {}), SOURCE_ANNOTATION: "api"}
                 new = structs.replace(new, metadata=structs.replace(new.metadata, annotations=own))
             self.on_change(new.uid, new)
@@ -96,8 +96,8 @@ class PodWorkers:
         elif worker is not None and not (worker.is_gone and pod.is_static):
             worker.update(pod)
         elif uid not in self._finished:
-            # A static pod whose manifest has changed, or was missing for a moment: both may use the same files and
-            # ports.
+            # A static pod whose manifest changed or was briefly missing waits for its predecessor, which may use the
+            # same files and ports.
             name, _, _ = pod.full_name.partition("(")
             same = [one for one in self._tasks if one.is_gone and one.pod.full_name.startswith(f"{name}(")]
             before = [self._tasks[one] for one in same if pod.is_static and one.pod.is_static]
@@ -142,7 +142,7 @@ class PodWorkers:
             worker.wake(refresh)
 
     async def stop(self) -> None:
-        """Ends all workers; the pods keep running."""
+        """Cancels all workers; the pods keep running."""
         tasks = list(self._tasks.values())
         for task in tasks:
             task.cancel()
@@ -151,9 +151,9 @@ class PodWorkers:
     async def housekeep(self) -> None:
         await self._synced.wait()
         for pod in filter(is_critical, self.counted()):
-            self._parts.preempt(pod)  # static ones may have started before the pods were known that have their room
+            self._parts.preempt(pod)  # static pods may have been admitted before the API pods were known
         while True:
-            self.grant_resizes()  # the node may offer more than before
+            self.grant_resizes()  # allocatable may have grown
             try:
                 await self._sweep()
             except failures(*EXPECTED) as error:
@@ -172,15 +172,15 @@ class PodWorkers:
             if uid not in self.workers and uid not in self._orphans:
                 if uid in held:
                     metrics.ORPHANS.add()
-                    log.info("stopping %s, which is no pod of this node any more", pod.full_name)
+                    log.info("stopping orphaned pod %s", pod.full_name)
                 self._orphans[uid] = spawn(self._remove_orphan(pod), f"orphan {pod.full_name}")
-        known = ChainMap[str, Any](self.workers, held)  # also has pods that come meanwhile
+        known = ChainMap[str, Any](self.workers, held)  # a live view, including pods added meanwhile
         await asyncio.to_thread(_sweep_files, parts, known)
         await parts.devices.release_unknown(known)
         await parts.claims.release_unknown(known)
 
     async def _remove_orphan(self, pod: Pod) -> None:
-        """Ends a pod of which only containers or volumes are left. One whose driver hangs does not stop the others."""
+        """Removes an orphaned pod's containers and volumes. Runs as its own task, so a hung driver blocks no others."""
         parts = self._parts
         try:
             await parts.stopper.stop_pod(pod, await observe_pod(parts.runtime, pod.uid))

@@ -1,4 +1,4 @@
-"""Updates running containers to the pod's present resources; a container's record has those it started with."""
+"""Applies in-place resizes to running containers, whose annotations keep the resources they were created with."""
 
 import logging
 
@@ -24,13 +24,13 @@ class Resizer:
         self.given: dict[str, str] = {}
         #: Container id -> the CPUs that were applied last.
         self._cpus: dict[str, str] = {}
-        #: The pod's own resources that were applied last; None if it had none, or before the first look.
+        #: The pod-level resources applied last; None if it had none, or before the first sync.
         self._whole: Resources | None = None
         #: Why the last attempt has failed.
         self.error = ""
 
     def is_pending(self, pod: Pod) -> bool:
-        """Returns whether the pod's own resources have not been applied yet, as far as this kubelet knows."""
+        """Returns whether pod-level resources have not been applied yet, as far as this kubelet knows."""
         return self._whole != pod.spec.resources
 
     async def resize(self, pod: Pod, seen: RuntimePod) -> bool:
@@ -64,9 +64,9 @@ class Resizer:
                 self._check_usage(what, f"{group}/{last.id}", limits.memory_limit_in_bytes)
                 await self._parts.runtime.update_resources(last.id, limits)
             except CriError as failure:
-                # nobody has requested a resize: another pod got CPUs for itself
+                # Not a requested resize: the shared pool changed because another pod got exclusive CPUs.
                 if is_same and not pod_changed:
-                    log.warning("%s of %s keeps its CPUs for now: %s", container.name, pod.full_name, failure)
+                    log.warning("cannot update cpuset of %s in %s: %s", container.name, pod.full_name, failure)
                     self.error = failure.message
                 else:
                     self._fail(pod, failure, before)
@@ -74,7 +74,7 @@ class Resizer:
             self.given[last.id], self._cpus[last.id], written = wanted, limits.cpuset_cpus, True
             changed |= has_moved or not is_same
         if self.error:
-            return changed  # until all containers take the pod's resources, each round writes them again
+            return changed  # each sync retries until all containers have the pod-level resources
         self._whole = pod.spec.resources
         return written
 
@@ -85,7 +85,7 @@ class Resizer:
             self._parts.events.event(pod_reference(pod), WARNING, "ResizeError", text)
 
     def _check_usage(self, what: str, group: str, limit: int | None) -> None:
-        """Raises `CriError` if the kernel would kill processes for the memory that they have already."""
+        """Raises `CriError` if current memory usage exceeds `limit`, which would cause an OOM kill."""
         used = self._parts.cgroups.memory_bytes(group)
         if limit and used > limit:
             text = f"cannot decrease memory limits: attempting to set {what} memory limit ({limit})"

@@ -38,17 +38,17 @@ SEEN_ANNOTATION = "kubernetes.io/config.seen"
 
 
 class ManifestError(Exception):
-    """The file does not contain a valid pod; the text names it."""
+    """A file does not contain a valid Pod manifest. The message names the file."""
 
 
 def static_pod(text: str, file: str, node: str, now: float) -> Obj:
     """Returns the pod in a manifest, with the defaults that the apiserver would add, its node and its uid."""
     try:
-        body = next(yaml.safe_load_all(text), None)  # as in upstream, others are ignored
+        body = next(yaml.safe_load_all(text), None)  # as in upstream, only the first document counts
     except yaml.YAMLError as error:
         raise ManifestError(f"{file} cannot be read: {error}") from error
     if not isinstance(body, dict) or body.get("kind") != "Pod" or not (body.get("metadata") or {}).get("name"):
-        raise ManifestError(f"{file} is no Pod with a name")
+        raise ManifestError(f"{file} is not a Pod manifest with a name")
     uid = hashlib.md5(f"{node}\0{file}\0{json.dumps(body, sort_keys=True, default=str)}".encode()).hexdigest()
     meta = body["metadata"]
     meta |= {"name": f"{meta['name']}-{node}", "namespace": meta.get("namespace") or "default", "uid": uid}
@@ -88,7 +88,10 @@ class StaticPods:
         mirrors: Callable[[], list[Pod]],
         node_uid: Callable[[], str],
     ) -> None:
-        """`changed` gets (uid, pod), or None if the manifest is gone. Without a `folder`, all mirrors are deleted."""
+        """`on_change` receives (uid, pod), with pod None if the manifest was removed.
+
+        Without a `manifest_path`, all mirror pods are deleted.
+        """
         self._folder, self._node, self._api, self._clock = folder, node, api, clock
         self._changed, self._mirrors, self._node_uid = changed, mirrors, node_uid
         self.loaded = asyncio.Event()
@@ -99,10 +102,10 @@ class StaticPods:
         """Watches the manifest directory and maintains the mirror pods, until cancelled."""
         later = asyncio.get_running_loop().call_later
         with contextlib.ExitStack() as watching:
-            with contextlib.suppress(OSError):  # a directory that comes later is seen after a PERIOD
+            with contextlib.suppress(OSError):  # a directory created later is found by polling
                 if self._folder is not None:
                     watching.enter_context(watched(self._folder, lambda: later(SETTLED_SECONDS, self._read_again.set)))
-            await first_of(self._follow_folder(), self._keep_mirrors())  # apart, since the apiserver may hang
+            await first_of(self._follow_folder(), self._keep_mirrors())  # separate: the API may hang
 
     async def _follow_folder(self) -> None:
         while True:
@@ -133,18 +136,20 @@ class StaticPods:
     def _read(self) -> dict[str, Obj]:
         found: dict[tuple[str, str], Obj] = {}
         place = self._folder  # or one manifest
-        files = [] if place is None else sorted(place.iterdir()) if place.is_dir() else [place]
+        if place is None:
+            return {}
+        files = sorted(place.iterdir()) if place.is_dir() else [place]
         for file in files:
             if file.name.startswith(".") or not file.is_file():
                 continue
             try:
                 pod = static_pod(file.read_text(), str(file), self._node, self._clock.now())
-                pod_requests(from_object(pod))  # they are added to those of all other pods
+                pod_requests(from_object(pod))  # validates the requests, which admission of all pods sums up
             except (ManifestError, OSError) as error:
                 log.error("static pod: %s", error)
                 continue
             except (ValueError, TypeError, AttributeError, KeyError, msgspec.ValidationError) as error:
-                log.error("static pod: %s is no valid Pod: %s", file, error)
+                log.error("static pod: %s is not a valid Pod: %s", file, error)
                 continue
             meta = pod["metadata"]
             # A copy, such as etcd.yaml.bak: upstream runs only the last one, here it is the first.
@@ -155,7 +160,7 @@ class StaticPods:
         return {pod["metadata"]["uid"]: pod for pod in found.values()}
 
     async def _mirror(self, pod: Obj) -> None:
-        """Creates a missing mirror pod. If another object has its name, the next round removes that."""
+        """Creates a missing mirror pod. If another object has its name, the next sync removes that."""
         meta = pod["metadata"]
         if any(mirror.is_mirror_of(from_object(pod)) for mirror in self._mirrors()):
             return
@@ -164,7 +169,7 @@ class StaticPods:
             with tolerate(409):
                 await self._api.create(collection, mirror_of(pod, self._node, self._node_uid()))
         except failures() as error:
-            log.warning("the mirror of static pod %s cannot be made: %s", meta["name"], error)
+            log.warning("failed to create mirror pod %s: %s", meta["name"], error)
 
     async def _sweep(self) -> None:
         """Deletes mirror pods without a manifest, and finishes the deletion of others, which are then created again."""
@@ -175,7 +180,7 @@ class StaticPods:
                 continue
             options = {"gracePeriodSeconds": 0, "preconditions": {"uid": mirror.uid}}
             try:
-                with tolerate(404, 409):  # the watch is late: it is gone, and a later pod may have its name
+                with tolerate(404, 409):  # stale cache: already deleted, or replaced by a pod of the same name
                     await self._api.delete(pod_path(meta.namespace, meta.name), options)
             except failures() as error:
-                log.warning("the mirror %s cannot be deleted: %s", meta.name, error)
+                log.warning("failed to delete mirror pod %s: %s", meta.name, error)

@@ -50,7 +50,8 @@ def generate_status(given: StatusInputs) -> Obj:
     is_resizing = _is_resizing(given, pod_resources)
     if is_resizing and "resources" in pod.status:
         pod_resources["resources"] = pod.status["resources"]
-    # Until its last container has ended, nobody may give the pod's place, volumes or work to another one.
+    # Delay the terminal phase until all containers have exited, or the pod's resources, volumes or work could be
+    # reassigned.
     reported_phase = pod.status.get("phase", "Pending") if is_ending else phase
     status: Obj = {"phase": reported_phase, "qosClass": given.qos_class}
     if pod.metadata.generation:
@@ -74,7 +75,7 @@ def generate_status(given: StatusInputs) -> Obj:
 
 
 def _pod_level_resources(pod: Pod) -> Obj:
-    """What the pod as a whole has after all resizes (KEP-5419)."""
+    """Returns the pod-level `resources` and `allocatedResources` status fields once resizing is done (KEP-5419)."""
     limits, requests = (
         {resource: str(amount) for resource, amount in total.items()}
         for total in (pod_total(pod, "limits"), pod_total(pod, "requests"))
@@ -89,7 +90,8 @@ def _pod_level_resources(pod: Pod) -> Obj:
 
 def _addresses(given: StatusInputs) -> Obj:
     pod, sandbox, hosts = given.pod, given.seen.sandbox, given.host_ips
-    ips = hosts if pod.spec.hostNetwork else sandbox.ips if sandbox is not None else ()
+    sandbox_ips = sandbox.ips if sandbox is not None else ()
+    ips = hosts if pod.spec.hostNetwork else sandbox_ips
     out: Obj = {"hostIP": hosts[0], "hostIPs": [{"ip": ip} for ip in hosts]} if hosts else {}
     if ips:
         out |= {"podIP": ips[0], "podIPs": [{"ip": ip} for ip in ips]}
@@ -102,7 +104,11 @@ def _addresses(given: StatusInputs) -> Obj:
 def _container_status(given: StatusInputs, container: Container, kind: str) -> Obj:
     attempts = given.seen.attempts(container.name)
     last = attempts[0] if attempts else None
-    key = "containerStatuses" if kind == "container" else f"{kind}ContainerStatuses"
+    key = {
+        "container": "containerStatuses",
+        "init": "initContainerStatuses",
+        "ephemeral": "ephemeralContainerStatuses",
+    }[kind]
     old: Obj = next((s for s in given.pod.status.get(key) or () if s.get("name") == container.name), {})
     status: Obj = {"name": container.name, "image": container.image, "imageID": "", "restartCount": 0}
     status |= {"ready": False, "started": False}
@@ -143,7 +149,7 @@ def _container_status(given: StatusInputs, container: Container, kind: str) -> O
     if container.volumeMounts:
         status["volumeMounts"] = [_mount_status(m, given.recursive_read_only) for m in container.volumeMounts]
         images = json.loads(last.volume_images) if last is not None and last.volume_images else {}
-        for mount in status["volumeMounts"] if images else ():  # the apiserver drops it without its feature
+        for mount in status["volumeMounts"] if images else ():  # dropped by the apiserver if its feature gate is off
             if mount["name"] in images:
                 mount["volumeStatus"] = {"image": {"imageRef": images[mount["name"]]}}
     return status
@@ -162,14 +168,14 @@ def _add_readiness(given: StatusInputs, container: Container, kind: str, last: R
 
 
 def _resources(given: StatusInputs, container: Container, last: RuntimeContainer) -> str:
-    """The resources that the container has now. During a resize the spec already has others."""
+    """Returns the container's actual resources, which differ from the spec during a resize."""
     if last.state != State.RUNNING:
         return resources_text(container)
     return given.resized.get(last.id) or last.resources or resources_text(container)
 
 
 def _is_resizing(given: StatusInputs, whole: Obj) -> bool:
-    """Whether something does not have the spec's resources yet. `whole`: those that the pod will have."""
+    """Returns whether a resize is in progress. `pod_resources` is the result of `_pod_level_resources`."""
     pairs = [(container, given.seen.latest(container.name)) for container in given.pod.members]
     running = [(one, last) for one, last in pairs if last is not None and last.state == State.RUNNING]
     if given.resize_pending and running:
@@ -199,7 +205,9 @@ def _waiting(given: StatusInputs, container: Container) -> Obj:
 
 
 def _end_unstarted(given: StatusInputs, inits: Sequence[Obj], statuses: Sequence[Obj]) -> None:
-    """Containers that never started have failed with their pod, except those whose turn had not come."""
+    """Marks containers of a terminal pod that never started as terminated, unless init containers still blocked
+    them.
+    """
     begun = [at for at, one in enumerate(inits) if "waiting" not in one["state"] or one["lastState"]]
     known = (c for c in given.pod.status.get("conditions") or () if c["type"] == "Initialized")
     is_due = any(c["status"] == "True" for c in known) or not incomplete(given.pod, inits, statuses)
@@ -226,11 +234,11 @@ def _terminated(given: StatusInputs, seen: RuntimeContainer) -> Obj:
     out: Obj = {
         "exitCode": seen.exit_code,
         "reason": reason,
-        "startedAt": timestamps.format(seen.started_at),  # 1970 for one that never ran, as upstream
+        "startedAt": timestamps.format(seen.started_at),  # 1970 if it never ran, as upstream
         "finishedAt": timestamps.format(seen.finished_at),
         "containerID": f"{given.runtime_name}://{seen.id}",
     }
-    if seen.message:  # those of a pod's containers share 12 KiB
+    if seen.message:  # a pod's termination messages share 12 KiB
         out["message"] = seen.message.encode()[: (12 << 10) // len(given.pod.all_containers())].decode(errors="ignore")
     return out
 
@@ -249,12 +257,12 @@ def _starts_again(pod: Pod, container: Container, ended: Obj) -> bool:
 
 
 def _end(status: Obj) -> Obj | None:
-    """How the container has ended last."""
+    """Returns the `terminated` state from `state` or `lastState`; None if there is none."""
     return status["state"].get("terminated") or (status.get("lastState") or {}).get("terminated")
 
 
 def _has_begun(given: StatusInputs) -> bool:
-    """Whether an ordinary container has run since the pod got its sandbox, and since another one restarted it all."""
+    """Returns whether a regular container has started in the current sandbox since the last pod restart."""
     seen, since = given.seen, restarted_at(given.pod, given.seen)
     places = ("", seen.sandbox.id) if seen.sandbox is not None else {one.sandbox_id for one in seen.containers}
     attempts = [one for container in given.pod.spec.containers for one in seen.attempts(container.name)]

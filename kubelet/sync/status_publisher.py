@@ -23,14 +23,14 @@ KUBELET_OWNED_FIELDS = (
 )
 FIRST_DELAY = 0.2
 MAX_DELAY = 10.0
-#: Seconds between two times that we write over what somebody else says, who may do the same.
+#: The minimum seconds between overwrites of another writer's change, to limit write loops.
 REPAIR_PAUSE = 1.0
 #: Seconds between checks whether the mirror pod exists.
 MIRROR_DELAY = 1.0
 
 
 def status_patch(uid: str, wanted: Obj, before: Obj) -> Obj:
-    """Returns a strategic merge patch from `before` to `wanted`; it only contains conditions that the kubelet owns."""
+    """Returns a strategic merge patch from `before` to `desired`, with only the conditions that the kubelet owns."""
     patch: Obj = {key: value for key, value in wanted.items() if before.get(key) != value}
     for key in before:
         if key in ("reason", "message", "podIP", "podIPs", "nominatedNodeName") and key not in wanted:
@@ -57,7 +57,7 @@ def status_patch(uid: str, wanted: Obj, before: Obj) -> Obj:
 
 
 def _ours(status: Obj) -> Obj:
-    """The part of a status that only this kubelet writes."""
+    """Returns the part of a status that only the kubelet writes."""
     ours: Obj = {key: status.get(key) or None for key in KUBELET_OWNED_FIELDS}
     for condition in status.get("conditions") or ():
         if is_own(condition):
@@ -66,16 +66,16 @@ def _ours(status: Obj) -> Obj:
 
 
 def _version(pod: Pod) -> int:
-    """Resource versions grow with every write of a kind (KEP-5504)."""
+    """Returns the resourceVersion as an integer; it increases with every write of a resource (KEP-5504)."""
     return int(pod.metadata.resourceVersion or 0)
 
 
 class StatusPublisher:
     """Publishes the status of one pod. `gone` becomes true when the pod no longer exists in the API.
 
-    Others change a pod's status, too: the node lifecycle controller sets Ready to False while the node does not report.
-    `observed` gets every version from the watch. If one is newer than our last write and differs, or the cluster was
-    restored from a backup, our status is sent again.
+    Other components change a pod's status, too: the node lifecycle controller sets Ready to False while the node does
+    not report. `on_pod_update` gets every version from the watch. If one is newer than our last write and differs, or
+    the cluster was restored from a backup, our status is sent again.
     """
 
     def __init__(self, api: Api, clock: Clock, pod: Pod) -> None:
@@ -84,7 +84,7 @@ class StatusPublisher:
         self._uid = "" if pod.is_static else pod.uid
         self._path = pod_path(pod.metadata.namespace, pod.metadata.name, "status")
         self._wanted: Obj | None = None
-        #: This very object is in `_accepted` while it is what another writer says.
+        #: The base for the next patch. It is the same object as `_accepted.status` after another writer's change.
         self._sent: Obj = dict(pod.status)
         self._repaired_at = -REPAIR_PAUSE
         #: The newest version that contains our status, as the apiserver has stored it.
@@ -147,13 +147,13 @@ class StatusPublisher:
                 try:
                     patch = status_patch(self._uid, wanted, self._sent)
                     response = from_object(await self._api.patch(self._path, patch))
-                    # What the patch has left out, others may have changed before the watch could tell it.
+                    # Other writers may have changed fields outside the patch, before the watch delivered it.
                     expected = self._accepted.status | {key: response.status.get(key) for key in patch["status"]}
                     self._sent = wanted if _ours(response.status) == _ours(expected) else response.status
                     self._accepted, delay = response, FIRST_DELAY
                 except failures() as error:
                     code = error.code if isinstance(error, StatusError) else 0
-                    if self._uid and code in (404, 409) and await self._is_gone():  # a 403 may pass
+                    if self._uid and code in (404, 409) and await self._is_gone():  # 403 may be transient
                         self.gone = True
                     elif not self._uid and code == 404:
                         await self._clock.sleep(MIRROR_DELAY)

@@ -20,7 +20,7 @@ from kubelet.sync.plan import RESTART
 
 log = logging.getLogger(__name__)
 
-#: Every container gets so many seconds, even with a forced deletion: runtimes need a moment to stop it cleanly.
+#: The minimum grace period in seconds, even for a forced deletion: runtimes need a moment to stop cleanly.
 MINIMUM_GRACE = 2
 USER_AGENT = f"kube-lifecycle/{RELEASE}"
 
@@ -81,7 +81,7 @@ class PodStopper:
             try:
                 await first_of(too_long(), self.run_hook(pod, container, handler, seen.id, pod_ip))
             except (HookError, TimeoutError) as error:
-                log.warning("preStop of %s in %s: %s", container.name, pod.full_name, str(error) or "it takes too long")
+                log.warning("preStop of %s in %s: %s", container.name, pod.full_name, str(error) or "timed out")
                 self._events.event(reference, WARNING, "FailedPreStopHook", "PreStopHook failed")
         for event in after:
             await wait_at_most(grace - (self._clock.monotonic() - began), event, self._clock)
@@ -141,7 +141,7 @@ class PodStopper:
             await self._clock.sleep(float(handler.sleep.seconds))
         else:
             # The API still accepts a tcpSocket handler, but no kubelet has ever supported it.
-            raise HookError("invalid handler: it names no action this node knows")
+            raise HookError("invalid handler: no supported action (exec, httpGet, sleep)")
 
     async def _call(self, pod: Pod, container: Container, action: HTTPGetAction, pod_ip: str) -> None:
         """Sends an HTTP hook; any status code counts as success. Raises `HttpProbeError`, or ValueError

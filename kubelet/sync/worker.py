@@ -1,10 +1,10 @@
-"""Runs one pod on this node until its final deletion: in each round it observes, plans, acts and reports.
+"""The sync loop of one pod, until its final deletion: each iteration observes, plans, acts and reports.
 
-The stages only go forward: sync (keep it running), terminating (stop it), terminated (clean up, report, wait for the
-deletion), done. Only a deletion, or a shorter grace period, interrupts a round.
+The state only moves forward: sync (keep it running), terminating (stop it), terminated (clean up, report, wait for the
+deletion), done. Only a deletion, or a shorter grace period, interrupts a sync.
 
 This module only determines the order of steps. Pure functions make the decisions: `plan.py` (what to start and stop),
-`status.py` (what to report), `pod_diff.py` (what a new version means) and `admit.py` (when the node ends a pod).
+`status.py` (what to report), `pod_diff.py` (what an update means) and `admit.py` (when the node fails a pod).
 """
 
 import asyncio
@@ -52,7 +52,7 @@ from kubelet.volumes.payload import VolumeError
 
 log = logging.getLogger(__name__)
 _troubles = ErrorIsolator("pods")
-#: Errors that have an event of their own, or pass, as those of the apiserver do.
+#: Errors that have their own event, or are transient like apiserver errors.
 EXPECTED = (CriError, VolumeError, ClaimError)
 RESYNC = 300.0
 RETRY = 2.0
@@ -68,7 +68,7 @@ class PodWorkerState(StrEnum):
     DONE = "done"
 
 
-#: Containers may run in these stages.
+#: Containers may run in these states.
 ACTIVE = PodWorkerState.SYNC, PodWorkerState.TERMINATING
 
 
@@ -110,7 +110,7 @@ class PodWorker:
         self.status: Obj = pod.status
         self.seen = RuntimePod(pod.uid)
         self._parts = parts
-        #: Starts the next round.
+        #: Triggers the next sync.
         self._alarm = SyncTimer(parts.clock)
         self._groundwork = PodSetup(parts)
         self._executor = PodActionExecutor(parts)
@@ -119,14 +119,14 @@ class PodWorker:
         self._backoff = Backoff(*parts.settings.restart_delays)
         #: Why containers are not running yet, by name.
         self._waiting: dict[str, Waiting] = {}
-        #: The time-out around the present round; letting it expire interrupts the round.
+        #: The timeout scope around the current sync; expiring it cancels the sync.
         self._guard: asyncio.Timeout | None = None
         #: The pod was deleted from the API, or a static pod's manifest was removed.
         self.is_gone = False
         #: Nothing of the pod runs or is mounted any more.
         self.cleared = asyncio.Event()
         self._verdict: PodFailure | None = None
-        #: Seconds until the next round if this one fails.
+        #: Seconds until the next sync if this one fails.
         self._retry = RETRY
         self._began = parts.clock.monotonic()
 
@@ -207,11 +207,11 @@ class PodWorker:
         self._alarm.ring()
 
     def _interrupt(self) -> None:
-        # A round that was interrupted already may take long to end, as when it formats a disk.
+        # An already cancelled sync may take long to finish, e.g. while formatting a disk.
         if self._guard is not None and not self._guard.expired() and self.stage in ACTIVE:
             self._guard.reschedule(asyncio.get_running_loop().time())
 
-    # -- Rounds
+    # -- Sync loop
 
     async def run(self) -> None:
         while self.stage is not PodWorkerState.DONE:
@@ -223,7 +223,7 @@ class PodWorker:
                     self._retry = RETRY
                 _troubles.over(self.pod.full_name)
                 metrics.WORKER_SECONDS.observe(self._parts.clock.monotonic() - began, stage.value)
-            except Exception as error:  # noqa: BLE001 - one pod's trouble stays its own, and its end is tried again
+            except Exception as error:  # noqa: BLE001 - isolate the failure to this pod, and retry
                 if isinstance(error, TimeoutError) and self._guard is not None and self._guard.expired():
                     self._alarm.ring()
                     continue
@@ -238,7 +238,7 @@ class PodWorker:
             log.warning("pod %s: %s: %s", self.pod.full_name, type(error).__name__, error)
             return
         _troubles.note(self.pod.full_name)
-        text = f"error syncing pod, it is tried again: {type(error).__name__}: {error}"
+        text = f"error syncing pod, will retry: {type(error).__name__}: {error}"
         self._parts.events.event(pod_reference(self.pod), WARNING, "FailedSync", text)
 
     def _again_in(self, seconds: float) -> None:
@@ -289,7 +289,7 @@ class PodWorker:
         if actions.kill_pod and not actions.create_sandbox:
             self.stage = PodWorkerState.TERMINATING
             return
-        # Without a start to repeat, earlier reasons are over: their time would make the alarm ring without end.
+        # With no start to retry, drop old waiting reasons: their past deadlines would fire the timer in a loop.
         self._waiting = actions.waiting if actions.is_empty else self._waiting | actions.waiting
         self._tell(seen)
         needed = self._groundwork.is_stale or not actions.is_empty
@@ -326,14 +326,14 @@ class PodWorker:
         parts = self._parts
         rejection, room = parts.admit(self.pod), None
         if rejection is not None and rejection.reason in ("NodeAffinity", "TaintToleration"):
-            with SuppressFailures():  # the Node's change that let the pod come here may be heard of after the pod
+            with SuppressFailures():  # the Node update that allows this pod may arrive after the pod
                 parts.state.follow(await parts.api.get(node_path(parts.settings.hostname)))
             rejection = parts.admit(self.pod)
         if rejection is not None:
             room = parts.preempt(self.pod) if rejection.reason.startswith("OutOf") else None
             if room is None:
                 return rejection
-        self.admitted = True  # before anything is waited for: others must not get its resources
+        self.admitted = True  # before any await, so that other pods cannot take its resources
         if room is not None:
             await room
         try:
@@ -352,10 +352,10 @@ class PodWorker:
         self._publisher.publish(self.status)
         self._parts.prober.stop_pod(self.pod.uid)
         self.stage = PodWorkerState.TERMINATED
-        self._parts.grant_resizes()  # until now, the node kept room for this pod
+        self._parts.grant_resizes()  # frees the resources reserved for this pod
 
     def _set_alarm(self) -> None:
-        """Sets the alarm to the next time at which something may have to be done without an event."""
+        """Schedules the next timed sync: back-off expiry, volume refresh or periodic resync."""
         now = self._parts.clock.now()
         for waiting in self._waiting.values():
             until = waiting.until or now + RETRY
@@ -363,7 +363,7 @@ class PodWorker:
         renew = self._parts.volumes.renew_at(self.pod.uid)
         self._alarm.set(max(renew, now + VOLUME_RETRY))  # it may have failed just now
         self._groundwork.is_stale |= renew <= now
-        self._alarm.set(now + (HEALTH_TIMEOUT if self.pod.spec.resourceClaims else RESYNC))  # their health may go stale
+        self._alarm.set(now + (HEALTH_TIMEOUT if self.pod.spec.resourceClaims else RESYNC))  # device health expires
 
     def _tell(self, seen: RuntimePod, terminal: bool = False) -> None:
         parts = self._parts
@@ -405,8 +405,9 @@ class PodWorker:
         parts.prober.stop_pod(pod.uid, liveness_only=True)
         untouched = not seen.containers and pod.has_ended
         status_task = None
-        if seen.running:  # others would be said to have ended, and the scheduler would give their place away too early
-            status_task = spawn(self._publish_while_terminating(seen), f"readiness of ending pod {pod.full_name}")
+        # otherwise a terminal phase would be reported, and the scheduler would reuse resources too early
+        if seen.running:
+            status_task = spawn(self._publish_while_terminating(seen), f"status of terminating {pod.full_name}")
         try:
             await parts.stopper.stop_pod(pod, seen, self._verdict.grace if self._verdict else None)
         finally:
@@ -416,7 +417,7 @@ class PodWorker:
         if seen.running:
             self._again_in(RETRY)
             return
-        # Before the pod's end is told: then its claims may lose their devices.
+        # Before the terminal phase is reported, after which its ResourceClaims may be deallocated.
         await parts.devices.release(pod.uid)
         await parts.claims.release(pod.uid)
         parts.prober.stop_pod(pod.uid)
@@ -434,7 +435,7 @@ class PodWorker:
     def _publish_terminal_status(self, seen: RuntimePod) -> None:
         try:
             self._tell(seen, terminal=True)
-        except Exception as error:  # noqa: BLE001 - a pod that no status can be made for has to end, too
+        except Exception as error:  # noqa: BLE001 - termination must proceed even without a status
             self._report(error)
 
     async def _finish(self) -> None:

@@ -41,7 +41,7 @@ def write_atomically(target: Path, payload: Mapping[str, File], *, fs_group: int
     if current is not None and _same(current, payload):
         _link_visible(target, payload)
         return False
-    # Programs that read all directories leave it out by upstream's name, as with the pattern `..2*`.
+    # Use upstream's name format: applications that scan all directories exclude it with patterns such as `..2*`.
     directory = Path(tempfile.mkdtemp(prefix=time.strftime("..%Y_%m_%d_%H_%M_%S.", time.gmtime()), dir=target))
     directory.chmod(0o755)
     for path, file in payload.items():
@@ -93,7 +93,7 @@ def _write(folder: Path, path: str, file: File, fs_group: int | None) -> None:
 
 
 def _link_visible(target: Path, payload: Mapping[str, File]) -> None:
-    """What is there already and no link stays: a container has another volume mounted on it."""
+    """Creates the user-visible symlinks. Existing entries stay, as a container may have a volume mounted on them."""
     for name in {path.split("/")[0] for path in payload}:
         if not os.path.lexists(target / name):
             (target / name).symlink_to(f"{DATA}/{name}")

@@ -17,7 +17,7 @@ from kubelet.volumes.payload import VolumeError
 log = logging.getLogger(__name__)
 FOLDER = "kubernetes.io~local-volume"
 DEFAULT = "ext4"
-#: Without them, mkfs asks questions, and ext4 keeps a part of the disk for root.
+#: These stop mkfs from prompting, and ext4 from reserving blocks for root.
 _OPTIONS = {"ext3": ("-F", "-m0"), "ext4": ("-F", "-m0"), "xfs": ("-f",)}
 #: blkid's exit code for a disk on which it finds nothing.
 _BLANK = 2
@@ -67,18 +67,18 @@ class VolumeMounter:
     async def bring(self, uid: str, volume: str, disk: str, kind: str, options: Sequence[str], read_only: bool) -> str:
         """Mounts a block device for a pod, formatting it if blank, and returns the mount point.
 
-        `kind` is the filesystem type, "" for ext4. Raises VolumeError, or OSError if the device is unreadable.
+        An empty `fs_type` means ext4. Raises VolumeError, or OSError if the device is unreadable.
         """
         kind = kind or DEFAULT
         if not kind.isalnum():
-            raise VolumeError(f"{kind!r} is no type of file system")
+            raise VolumeError(f"{kind!r} is not a valid filesystem type")
         target = self.target(uid, volume)
         number = (await probe(disk, os.stat, disk)).st_rdev
         async with self._locks.of(number):
             if await self.is_mounted(str(target)):
                 return str(target)
             if not mount_table.has_disk(number, await asyncio.to_thread(mount_table.read)):
-                # Also if the pod is deleted meanwhile: nobody could use a disk that is formatted in part.
+                # Shielded from pod deletion: a partially formatted disk would be unusable.
                 await run_shielded(self._check(disk, kind, read_only or "ro" in options))
             await asyncio.to_thread(target.mkdir, mode=0o750, parents=True, exist_ok=True)
             await _run("mount", "-t", kind, *_option_args(options), disk, str(target))
@@ -90,16 +90,16 @@ class VolumeMounter:
         async with self._locks.of(target):  # several of the pod's volumes may have the same claim
             if not await self.is_mounted(str(target)):
                 await asyncio.to_thread(target.mkdir, mode=0o750, parents=True, exist_ok=True)
-                # As a child of mount(8), it would go on after that is killed because the pod is deleted.
+                # Run mount.nfs directly: as a child of mount(8), it would survive the kill when the pod is deleted.
                 await _run("mount.nfs", source, str(target), *_option_args(options))
         return str(target)
 
     async def _check(self, disk: str, kind: str, read_only: bool) -> None:
-        """Formats a blank disk and repairs any other. Nobody else uses it now."""
+        """Formats a blank disk, or runs fsck on a formatted one. The disk must not be mounted."""
         if (await _start("blkid", "-p", "-s", "TYPE", "-s", "PTTYPE", disk)).code == _BLANK:
             if read_only:
-                raise VolumeError(f"disk {disk} is blank, and is not formatted for a pod that may only read it")
-            await isolated(disk, _read_head, disk)  # blkid says the same of a disk that it cannot read
+                raise VolumeError(f"disk {disk} is blank, and cannot be formatted for a read-only mount")
+            await isolated(disk, _read_head, disk)  # blkid also reports an unreadable disk as blank
             log.info("formatting the blank disk %s as %s", disk, kind)
             await _run(f"mkfs.{kind}", *_OPTIONS.get(kind, ()), disk)
         elif not read_only and (ended := await _start("fsck", "-a", disk)).code & _BROKEN:

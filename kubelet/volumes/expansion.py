@@ -26,7 +26,7 @@ PERIOD = 60.0
 PENDING = ("NodeResizePending", "NodeResizeInProgress")
 FAILED = "NodeResizeError"
 CONDITIONS = ("Resizing", "FileSystemResizePending", "ControllerResizeError", FAILED)
-#: On a claim: its volume does not have to grow on each node that has it.
+#: PVC annotation: the volume needs no expansion on each node that mounts it.
 NODE_EXPANSION_NOT_REQUIRED = "volume.kubernetes.io/node-expansion-not-required"
 #: What a driver returns if the volume can never have this size.
 INFEASIBLE_CODES = (Code.INVALID_ARGUMENT, Code.OUT_OF_RANGE, Code.NOT_FOUND)
@@ -42,7 +42,10 @@ class VolumeExpander:
         local: Callable[[], Mapping[str, ClaimedVolume]] = dict,
         news: asyncio.Event | None = None,
     ) -> None:
-        """`local`: volumes in use, by the names of their PersistentVolumes. `news`: a pod has got volumes."""
+        """`local_volumes` returns the local volumes in use by PV name.
+
+        `volumes_changed` is set after a pod mounts volumes.
+        """
         self._local = local
         self._news = news or asyncio.Event()
         self._api, self._volumes, self._events, self._clock = api, volumes, events, clock
@@ -64,7 +67,7 @@ class VolumeExpander:
                 try:
                     await self.look(name, record)
                 except failures() as error:
-                    log.warning("cannot find out whether volume %s has grown: %s", name, error)
+                    log.warning("cannot check volume %s for expansion: %s", name, error)
             known = held
             self._sizes = {name: size for name, size in self._sizes.items() if name in held}
 
@@ -74,7 +77,7 @@ class VolumeExpander:
         """
         spec = (await self._api.get(f"/api/v1/persistentvolumes/{name}"))["spec"]
         claim_ref = spec.get("claimRef")
-        if claim_ref is None:  # somebody has released the volume while it is in use
+        if claim_ref is None:  # released while still in use
             return
         path = f"/api/v1/namespaces/{claim_ref['namespace']}/persistentvolumeclaims/{claim_ref['name']}"
         claim = await self._api.get(path)
@@ -83,16 +86,16 @@ class VolumeExpander:
         size: Amounts = status.get("allocatedResources") or spec["capacity"]
         wanted, known = storage(size), storage(status.get("capacity") or {})
         here = self._sizes.setdefault(name, known)
-        # Older resizers enlarge the volume, and say nothing more.
+        # Older resizers expand the volume without setting allocatedResources.
         is_old = known < wanted and not status.get("allocatedResources")
-        # The claim knows the new size when the first node is done. The others follow.
+        # The PVC reports the new size once the first node is done; the other nodes must still expand.
         is_shared = here < wanted <= known and "ReadWriteMany" in spec["accessModes"]
         is_shared &= NODE_EXPANSION_NOT_REQUIRED not in (meta.get("annotations") or {})
         if state not in PENDING and (state or not (is_old or is_shared)):
             return
-        if state == PENDING[0]:
+        if state == "NodeResizePending":
             begun = {"metadata": {"resourceVersion": meta["resourceVersion"]}}
-            begun["status"] = {"allocatedResourceStatuses": {"storage": PENDING[1]}}
+            begun["status"] = {"allocatedResourceStatuses": {"storage": "NodeResizeInProgress"}}
             claim = await self._api.patch(f"{path}/status", begun, MERGE)
             status, meta = claim["status"], claim["metadata"]
         reference = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "uid": meta["uid"]}
@@ -121,7 +124,7 @@ class VolumeExpander:
         self._events.event(reference, NORMAL, "FileSystemResizeSuccessful", text)
 
     async def _record_resize_error(self, path: str, claim: Obj, error: VolumeError, size: int) -> None:
-        """Marks sizes that cannot be had here: then the resizer takes the smaller one that the user may request."""
+        """Records a final expansion error on the PVC. Marking it infeasible lets the user retry with a smaller size."""
         if not isinstance(error, CsiCallError) or not error.is_final:
             return
         status, wanted = claim["status"], storage(claim["spec"]["resources"]["requests"])

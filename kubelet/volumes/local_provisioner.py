@@ -93,7 +93,7 @@ class LocalProvisioner:
         return bool(purged)
 
     async def _carry_out(self, name: str, order: str) -> None:
-        """Tries until it is done and answered, or the request changes."""
+        """Retries until the request is handled and the response is written, or the request changes."""
         path = self.place / name
         while self._orders.get(name) == order:
             if order == MAKE:
@@ -107,7 +107,7 @@ class LocalProvisioner:
                     await self._api.patch(node_path(self._node), note)
                     break
             except failures() as error:
-                log.warning("cannot tell what became of volume %s, trying again in %.0f s: %s", name, RETRY, error)
+                log.warning("cannot report the state of volume %s, retrying in %.0f s: %s", name, RETRY, error)
             await self._clock.sleep(RETRY)
         self._busy.discard(name)
         if self._orders.get(name, order) != order:
@@ -126,7 +126,7 @@ class LocalProvisioner:
         except FileNotFoundError:
             return GONE
         except OSError as error:
-            log.warning("cannot remove the folder of volume %s: %s", path.name, error)
+            log.warning("cannot remove the directory of volume %s: %s", path.name, error)
             # the directory contains files that we did not expect, so it is not removed
             return GONE if only_empty else ""
         return "" if path.exists() else GONE
@@ -150,5 +150,5 @@ def _make(path: Path) -> str:
         sync_directory(path.parent)
         sync_directory(path.parent.parent)
     except OSError as error:
-        return local_path_volumes.failed(f"cannot make a folder for the volume: {error.strerror}")
+        return local_path_volumes.failed(f"cannot create the volume directory: {error.strerror}")
     return local_path_volumes.made(str(path))

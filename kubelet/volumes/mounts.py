@@ -48,7 +48,7 @@ def tmpfs(target: str, size: int | None = None) -> None:
 
 
 def huge_pages(target: str, page: int, size: int | None = None) -> None:
-    """Mounts a hugetlbfs. `page` is the page size in bytes."""
+    """Mounts a hugetlbfs. Sizes are in bytes."""
     mount("nodev", target, "hugetlbfs", 0, f"pagesize={page}" + (f",size={size}" if size else ""))
 
 
@@ -127,7 +127,10 @@ def bind_subpath(root: Path, relative: str, target: Path, bidirectional: bool = 
             if str(target) in mount_points(target):
                 unmount(str(target))
             # It may have been made for a file, and now there is a directory: a ConfigMap may have lost the key.
-            target.rmdir() if target.is_dir() else target.unlink()
+            if target.is_dir():
+                target.rmdir()
+            else:
+                target.unlink()
         target.parent.mkdir(parents=True, exist_ok=True)
         if stat.S_ISDIR(wanted.st_mode):
             target.mkdir(exist_ok=True)
@@ -139,8 +142,10 @@ def bind_subpath(root: Path, relative: str, target: Path, bidirectional: bool = 
 
 
 def link_block_device(root: Path, uid: str, plugin: str, volume: str, device: str) -> None:
-    """Links to a block device, where tools look for it: in the pod's directory and in that of the volume's plugin, such
-    as `kubernetes.io/local-volume`. Upstream has a mount there, but a link needs no care after a crash. Raises OSError.
+    """Creates symlinks to a block device where tools expect it: in the pod's and the volume plugin's directories.
+
+    `plugin` is a name such as `kubernetes.io/local-volume`. Upstream uses a mount, but a symlink needs no recovery
+    after a crash. Raises OSError.
     """
     name = plugin.partition(":")[0].replace("/", "~")
     for link in (root / "pods" / uid / DEVICES / name / volume, _of_volume(root, name, volume) / uid):

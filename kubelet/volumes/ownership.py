@@ -40,7 +40,7 @@ def apply_fs_group(path: Path, group: int | None, *, only_if_root_differs: bool 
     finally:
         os.close(root)
     if last_error:
-        log.warning("not all of %s can be given to group %d: %s", path, group, last_error)
+        log.warning("cannot set ownership of some files in %s to fsGroup %d: %s", path, group, last_error)
 
 
 def _set_group(parent: int, name: str, group: int) -> None:

@@ -1,4 +1,4 @@
-"""The files of configMap, secret, downwardAPI and projected volumes: path -> File. Pure."""
+"""The files of configMap, secret, downwardAPI and projected volumes: path -> FileProjection. Pure."""
 
 from collections.abc import Mapping, Sequence
 
@@ -35,7 +35,7 @@ def is_payload_volume(volume: Volume) -> bool:
 
 
 def _sources(volume: Volume) -> Sequence[ProjectedSource]:
-    """A configMap, secret or downwardAPI volume is like a projected one with this as the only source."""
+    """Returns a volume's projection sources; a configMap, secret or downwardAPI volume has exactly one."""
     if volume.projected is not None:
         return volume.projected.sources or ()
     return (ProjectedSource(configMap=volume.configMap, secret=volume.secret, downwardAPI=volume.downwardAPI),)
@@ -62,7 +62,7 @@ def volume_payload(
 ) -> dict[str, File]:
     """Returns the files of a configMap, secret, downwardAPI or projected volume, by path.
 
-    `granted` holds the credential files of a projected volume, by source index.
+    `credentials` holds the credential files of a projected volume, by source index.
     """
     mode = volume.projected.defaultMode if volume.projected is not None else None
     out: dict[str, File] = {}
@@ -79,7 +79,7 @@ def volume_payload(
 
 
 def _file(content: bytes, *modes: int | None) -> File:
-    """With the first of the modes that is given."""
+    """Returns a file with the first of `modes` that is not None, or 0644."""
     return File(content, next((mode for mode in modes if mode is not None), 0o644))
 
 
@@ -98,8 +98,9 @@ def _object(
         if item.key in data:
             out[item.path] = _file(data[item.key], item.mode, source.defaultMode, mode)
         elif not source.optional:
-            what = "references non-existent secret" if kind == "secret" else "configmap references non-existent config"
-            raise VolumeError(f"{what} key: {item.key}")
+            if kind == "secret":
+                raise VolumeError(f"references non-existent secret key: {item.key}")
+            raise VolumeError(f"configmap references non-existent config key: {item.key}")
     return out
 
 
@@ -122,7 +123,7 @@ def _downward(
 
 
 def _private_file(pod: Pod, content: bytes, mode: int | None) -> File:
-    """For the only user of all containers; with an fsGroup for the group; otherwise for everybody in the pod."""
+    """Returns a credential file, restricted to the containers' common runAsUser or the fsGroup if there is one."""
     users = {run_as_user(pod, container) for container in pod.members}
     owner = users.pop() if len(users) == 1 else None
     if owner is None and pod.spec.securityContext.fsGroup is None:

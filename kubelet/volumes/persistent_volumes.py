@@ -149,8 +149,12 @@ async def _open(
 
 
 async def _mount_nfs(disks: VolumeMounter, pod: Pod, name: str, source: Obj, read_only: bool) -> ClaimedVolume:
-    server, options = source["nfs"]["server"], [*(source.get("mountOptions") or ()), *["ro"] * read_only]
-    export = f"{f'[{server}]' if ':' in server else server}:{source['nfs']['path']}"
+    server = source["nfs"]["server"]
+    options = list(source.get("mountOptions") or ())
+    if read_only:
+        options.append("ro")
+    host = f"[{server}]" if ":" in server else server
+    export = f"{host}:{source['nfs']['path']}"
     try:
         at = await disks.share(pod.uid, name, export, options)
     except VolumeError as error:
@@ -182,8 +186,10 @@ async def _claim(api: Api, pod: Pod, volume: Volume) -> Obj:
     if volume.ephemeral is not None and all(
         o.get("uid") != pod.uid for o in meta.get("ownerReferences") or () if o.get("controller")
     ):
-        where = f"{pod.metadata.namespace}/{name}", f"{pod.metadata.namespace}/{pod.metadata.name}"
-        raise VolumeError(f"PVC {where[0]} was not created for pod {where[1]} (pod is not owner)")
+        namespace = pod.metadata.namespace
+        raise VolumeError(
+            f"PVC {namespace}/{name} was not created for pod {namespace}/{pod.metadata.name} (pod is not owner)"
+        )
     if meta.get("deletionTimestamp") and PROTECTION not in (meta.get("finalizers") or ()):
         raise VolumeError(f'PVC "{name}" is being deleted')
     if not (claim.get("spec") or {}).get("volumeName") or (claim.get("status") or {}).get("phase") != "Bound":
@@ -192,7 +198,7 @@ async def _claim(api: Api, pod: Pod, volume: Volume) -> Obj:
 
 
 async def _volume(api: Api, claim: Obj, node: NodeProperties) -> Obj:
-    """The claim's volume, which must be bound to this claim and usable on this node."""
+    """Returns a PVC's PersistentVolume. Raises VolumeError unless it is bound to the PVC and usable on this node."""
     name, uid = claim["spec"]["volumeName"], claim["metadata"].get("uid")
     volume: Obj = await api.get(f"/api/v1/persistentvolumes/{name}")
     spec: Obj = volume.get("spec") or {}
@@ -261,7 +267,10 @@ def check_host_path(source: HostPath) -> None:
     if not kind:
         return
     if kind != source.type and not path.exists():
-        path.mkdir(0o755, parents=True, exist_ok=True) if kind == "Directory" else path.touch(mode=0o644)
+        if kind == "Directory":
+            path.mkdir(0o755, parents=True, exist_ok=True)
+        else:
+            path.touch(mode=0o644)
     check, noun = _HOST_PATH_TYPES[kind]
     if not path.exists() or not check(path.stat().st_mode):
         raise VolumeError(f"hostPath type check failed: {source.path} is not {noun}")

@@ -32,7 +32,7 @@ log = logging.getLogger(__name__)
 REQUESTS = "/apis/certificates.k8s.io/v1/podcertificaterequests"
 #: Seconds until a certificate or token that could not be renewed is requested again.
 RETRY = 30.0
-#: So much later than the signer proposes, at random: otherwise all pods of a rollout would renew at once.
+#: The maximum random delay after beginRefreshAt, so that the pods of a rollout do not all renew at once.
 MAX_JITTER = 300.0
 _CURVES: dict[str, ec.EllipticCurve] = {
     "ECDSAP256": ec.SECP256R1(),
@@ -62,16 +62,16 @@ class _Request(View, frozen=True):
 
 @dataclass(slots=True)
 class _Credentials:
-    """What one source has, and the request for its next certificate."""
+    """The current key and certificate of one podCertificate source, and its pending request."""
 
     key: bytes = b""
     chain: bytes = b""
-    #: When to request the next one.
+    #: When to request the next certificate.
     due: float = 0.0
-    #: The request that has no response yet, "" for none.
+    #: The name of the pending PodCertificateRequest; "" if there is none.
     asked: str = ""
     revision: int = 0
-    #: The next key, and what the signer gets of it; kept while requests fail, since making one may take a second.
+    #: The next key and its stub CSR. Reused across failed requests, since key generation may take a second.
     made: tuple[bytes, bytes] | None = None
     #: The signer's denial, which is final.
     refusal: str = ""
@@ -89,7 +89,7 @@ class PodCertificates:
         self._known: dict[tuple[str, str, int], _Credentials] = {}
 
     async def get(self, pod: Pod, volume: str, place: int, source: CertificateSource) -> tuple[bytes, bytes]:
-        """Returns the PEM key and chain for the source at index `place` of a projected volume. Raises VolumeError."""
+        """Returns the PEM key and chain for the source at `index` of a projected volume. Raises VolumeError."""
         known = self._known.setdefault((pod.uid, volume, place), _Credentials())
         await self._requests.ready()
         if known.asked:
@@ -97,7 +97,7 @@ class PodCertificates:
             if found is not None:
                 self._take_answer(pod, found, known)
             elif self._requests.revision >= known.revision:
-                known.asked = ""  # somebody has deleted it
+                known.asked = ""  # the request was deleted
         now = self._clock.now()
         if not known.asked and not known.refusal and now >= known.due:
             try:
@@ -105,7 +105,7 @@ class PodCertificates:
             except failures() as error:
                 if not known.chain:
                     raise
-                log.warning("pod %s keeps its certificate, which cannot be renewed yet: %s", pod.full_name, error)
+                log.warning("cannot renew the certificate of pod %s, will retry: %s", pod.full_name, error)
                 known.due = now + RETRY
         for reason in [reason for reason, at in known.warnings.items() if at <= now]:
             del known.warnings[reason]
@@ -141,7 +141,7 @@ class PodCertificates:
             "metadata": {"generateName": "req-", "namespace": namespace, "ownerReferences": [owner]},
             "spec": {name: value for name, value in spec.items() if value is not None},
         }
-        path = REQUESTS.replace("podcert", f"namespaces/{namespace}/podcert")
+        path = f"/apis/certificates.k8s.io/v1/namespaces/{namespace}/podcertificaterequests"
         created = (await self._api.create(path, body))["metadata"]
         known.asked, known.revision = created["name"], int(created["resourceVersion"])
 
@@ -175,11 +175,11 @@ def certificates(pem: str) -> list[bytes]:
     try:
         return [one.public_bytes(serialization.Encoding.PEM) for one in x509.load_pem_x509_certificates(pem.encode())]
     except ValueError as error:
-        raise VolumeError(f"certificates that cannot be read: {error}") from error
+        raise VolumeError(f"cannot parse certificates: {error}") from error
 
 
 def _new_key(kind: str) -> tuple[bytes, bytes]:
-    """The key in PEM, and a request for it that names nothing, in DER. Blocks: long RSA keys take a second."""
+    """Returns a new PEM private key and a DER CSR with an empty subject. Blocks: large RSA keys take a second."""
     key: ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey | ed25519.Ed25519PrivateKey
     if kind == "ED25519":
         key = ed25519.Ed25519PrivateKey.generate()
@@ -240,7 +240,7 @@ class TokenManager:
         except failures() as error:
             if known is None:
                 raise
-            log.warning("pod %s keeps its token, which cannot be renewed yet: %s", pod.full_name, error)
+            log.warning("cannot renew the ServiceAccount token of pod %s, will retry: %s", pod.full_name, error)
             self._tokens[key] = replace(known, renew_at=now + RETRY)
             return known.text
         lifetime = timestamps.parse(status["expirationTimestamp"]) - now
@@ -261,7 +261,7 @@ class ProjectedCredentials:
     """Provides the tokens, pod certificates and trust bundles of projected volumes."""
 
     def __init__(self, api: Api, clock: Clock, node: str, events: Events, changed: Wake) -> None:
-        """`changed` is called with the uid of a pod whose certificate or trust bundles may have changed."""
+        """`wake_pod` is called with the uid of a pod whose certificate or trust bundles may have changed."""
         self._tokens = TokenManager(api, clock)
         self._certificates = PodCertificates(api, clock, node, events, changed)
         self._bundles = LazyInformer(api, BUNDLES, TrustBundle, clock)
@@ -296,7 +296,7 @@ class ProjectedCredentials:
         return found
 
     async def _authorities(self, pod: Pod, source: TrustBundleSource) -> bytes:
-        """Each certificate once, in an order that does not depend on the bundles'."""
+        """Returns the deduplicated, sorted PEM certificates of the selected ClusterTrustBundles."""
         self._users.add(pod.uid)
         await self._bundles.ready()
         if source.name is not None:

@@ -128,7 +128,7 @@ class StandardVolumes:
         return usage.free < MIN_FREE * usage.total
 
     def purge(self, is_due: Callable[[TrashEntry], bool]) -> list[TrashEntry]:
-        """Permanently removes the entries of the trash that are due, oldest first, and returns them."""
+        """Permanently removes the matching trash entries, oldest first, and returns them."""
         for leftover in self.trash.glob("purging.*"):
             remove_tree(leftover)
         purged = []

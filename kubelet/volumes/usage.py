@@ -18,9 +18,9 @@ from kubelet.volumes.volume_manager import VolumeManager
 from skiff_pb.csi import csi_pb2 as csi
 
 PERIOD = 60.0
-#: Seconds for a driver's response: other volumes are measured after it.
+#: The timeout for a CSI stats call, in seconds. It is short because other volumes wait for it.
 CSI_TIMEOUT = 5.0
-#: Likewise for the response of a filesystem.
+#: The same for statfs.
 STATFS_SECONDS = 2.0
 
 
@@ -34,14 +34,14 @@ class VolumeStats:
     inodes: int = 0
     inodes_free: int = 0
     inodes_used: int = 0
-    #: When this was so, in epoch seconds.
+    #: The time of the measurement, in epoch seconds.
     at: float = field(default=0.0, compare=False)
 
 
 class VolumeStatsCollector:
     def __init__(self, volumes: VolumeManager, csi: CsiMounter, clock: Clock) -> None:
         self._volumes, self._csi = volumes, csi
-        #: By the pod's uid and the volume's name, with its path.
+        #: (pod, volume, path) by (pod UID, volume name).
         self._ready: dict[tuple[str, str], tuple[Pod, Volume, str]] = {}
         self._figures = MeasurementCache(self._measure, clock, PERIOD)
 

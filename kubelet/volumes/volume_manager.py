@@ -47,7 +47,7 @@ from kubelet.volumes.projected_credentials import ProjectedCredentials
 from kubelet.volumes.standard import StandardVolumes
 from skiff_pb.cri import runtime_pb2 as cri
 
-#: Where upstream's kubelet has its files, unless it is told otherwise.
+#: The default root directory of upstream's kubelet.
 UPSTREAM_ROOT = Path("/var/lib/kubelet")
 SUBPATHS = "volume-subpaths"
 _PROPAGATION = {"HostToContainer": cri.PROPAGATION_HOST_TO_CONTAINER, "Bidirectional": cri.PROPAGATION_BIDIRECTIONAL}
@@ -78,7 +78,7 @@ class VolumeManager:
         self._standard = standard
         self._paths: dict[str, dict[str, str]] = {}
         self._claimed: dict[str, dict[str, ClaimedVolume]] = {}
-        #: Set when a pod has got the volumes of its claims.
+        #: Set after a pod's PVC, CSI or NFS volumes have been mounted.
         self.news = asyncio.Event()
 
     def pod_dir(self, uid: str) -> Path:
@@ -140,7 +140,9 @@ class VolumeManager:
                     raise ConfigError(f'volume "{volume.name}" is not available: {error}') from error
 
     async def _verify(self, volume: Volume, claimed: ClaimedVolume | None) -> None:
-        source = self._host_path(volume.hostPath) if volume.hostPath else claimed.host_path if claimed else None
+        source = claimed.host_path if claimed else None
+        if volume.hostPath:
+            source = self._host_path(volume.hostPath)
         if source is not None:
             await probe(source.path, os.path.exists, source.path)  # without a type, nothing else would notice a hang
             await probe(source.path, check_host_path, source)
@@ -153,7 +155,7 @@ class VolumeManager:
         return claimed.is_kubelet_mount and not await self._disks.is_mounted(claimed.path)
 
     def _host_path(self, source: HostPath) -> HostPath:
-        """Device plugins and exporters expect this kubelet's sockets in the directories of upstream's."""
+        """Maps upstream's socket directories to this kubelet's root: device plugins and exporters hard-code them."""
         path = Path(source.path)
         if any(path.is_relative_to(UPSTREAM_ROOT / name) for name in ("device-plugins", "pod-resources")):
             return structs.replace(source, path=str(self._root / path.relative_to(UPSTREAM_ROOT)))
@@ -184,7 +186,7 @@ class VolumeManager:
         return paths
 
     async def _find_claimed(self, pod: Pod, used: Sequence[Volume]) -> None:
-        """One look is enough, except for drivers that update contents. An ephemeral container may use one more."""
+        """Mounts PVC, CSI and NFS volumes; again only for a CSI republish, a lost mount or an ephemeral container."""
         claims = {volume.name for volume in used if is_claimed(pod, volume)}
         intact = {name for name, one in self.claimed(pod.uid).items() if not await self._has_lost_mount(one)}
         if pod.uid not in self._claimed or self._csi.is_due(pod.uid) or claims - intact:
@@ -353,7 +355,7 @@ class VolumeManager:
 
 
 def _make_mount_points(pod: Pod, name: str, folder: Path) -> None:
-    """Directories for what containers mount below this volume: it is read-only, so the runtime cannot make them."""
+    """Creates mount points for nested mounts in a read-only volume, where the runtime cannot create them."""
     for container in pod.all_containers():
         mounts = container.volumeMounts or ()
         places = [(one.name, Path(os.path.normpath("/" + one.mountPath.lstrip("/")))) for one in mounts]
@@ -377,7 +379,7 @@ def plugin_name(volume: Volume, claimed: ClaimedVolume | None) -> str:
     return HOST_PATH if volume.hostPath is not None else f"kubernetes.io/{_storage(volume)[0]}"
 
 
-#: The volumes that the kubelet makes itself, upstream's names for them, and their medium ("" for the disk).
+#: The volume types that the kubelet creates itself: upstream's plugin name, and the medium ("" for disk).
 _MADE = {
     "emptyDir": ("empty-dir", ""),
     "configMap": ("configmap", ""),
@@ -392,7 +394,10 @@ def _storage(volume: Volume) -> tuple[str, str]:
 
 
 def _page_size(pod: Pod, medium: str) -> int:
-    """In bytes. `medium` is HugePages or HugePages-2Mi. Raises VolumeError if the pod does not request such pages."""
+    """Returns the page size in bytes for a `medium` such as HugePages or HugePages-2Mi.
+
+    Raises VolumeError if the pod does not request such pages.
+    """
     resources = [container.resources for container in pod.members]
     if pod.spec.resources is not None:
         resources.append(pod.spec.resources)

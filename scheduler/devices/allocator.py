@@ -25,8 +25,8 @@ from scheduler.devices.pools import (
 )
 
 MAX_RESULTS = 32
-#: Each request may look at each device of a node once. Beyond that, so many devices are tried for a pod, on all nodes
-#: together: other pods wait meanwhile.
+#: Each request may try each device of a node once for free. Beyond that, this is a pod's budget of attempts across all
+#: nodes, since other pods wait meanwhile.
 MAX_TRIES = 20_000
 
 
@@ -63,18 +63,18 @@ class Allocator:
 
     claims: Sequence[ResourceClaim]
     offers: Sequence[CandidateDevice]
-    #: Why the devices of a pool are not among the offers; "" if nothing is missing.
+    #: Why a pool's devices are missing from `candidates`, or "".
     trouble: str
     used: AllocatedDevices
     selects: Selects
     #: What is left of the counters that the devices of a pool share.
     free_counters: Callable[[Pool], Counters]
-    #: The rest of MAX_TRIES; those that are free are added.
+    #: What remains of MAX_TRIES, plus the free attempts.
     tries_left: int = MAX_TRIES
     _chosen: list[list[SelectedDevice]] = field(default_factory=list)
     #: The fewest devices that each request of a claim needs.
     _least: list[list[int]] = field(default_factory=list)
-    #: By the identity of requests: see `_kinds`.
+    #: By id() of the request; see `_get_match_keys`.
     _alike: dict[int, list[str | None]] = field(default_factory=dict)
 
     def run(self) -> list[list[SelectedDevice]] | None:
@@ -110,7 +110,7 @@ class Allocator:
         return sum(fits)
 
     def _request(self, claim: int, request: int) -> bool:
-        """Fulfils this request and all that follow."""
+        """Allocates this request and all that follow. Returns whether that succeeded."""
         if claim == len(self.claims):
             return True
         requests = self.claims[claim].spec.devices.requests or ()
@@ -144,7 +144,7 @@ class Allocator:
         return False
 
     def _kinds(self, claim: int, name: str, wanted: DeviceSubRequest) -> list[str | None]:
-        """By offer, what all devices of the request must have in common; None once it is known to be none of them."""
+        """Returns each candidate's values of the request's matchAttribute constraints; None once it is ruled out."""
         if id(wanted) not in self._alike:
             constraints = self.claims[claim].spec.devices.constraints
             same = [
@@ -175,7 +175,7 @@ class Allocator:
     def _share(
         self, claim: int, wanted: DeviceSubRequest, offer: CandidateDevice, chosen: Sequence[Sequence[SelectedDevice]]
     ) -> Amounts | None:
-        """What the request takes of the device's capacity; None if it cannot have it beside those `chosen` so far."""
+        """Returns the device capacity that the request consumes, or None if it does not fit alongside `chosen`."""
         if offer.id in self.used.devices and not wanted.adminAccess:  # with admin access, others may use it, too
             return None
         device, requests, several = offer.device, wanted.capacity.requests, offer.device.allowMultipleAllocations
@@ -214,7 +214,7 @@ def _satisfies_constraint(constraint: Constraint, chosen: Sequence[SelectedDevic
     """Whether the devices have the same value of an attribute, or each another, as the constraint demands."""
     attribute = constraint.matchAttribute or constraint.distinctAttribute
     if attribute is None:
-        return False  # of a kind that we do not know
+        return False  # unknown constraint type
     concerned = [one.offer for one in chosen if matches_request(one.request, constraint.requests)]
     values = [offer.device.attribute(offer.id[0], attribute) for offer in concerned]
     if constraint.matchAttribute:
@@ -251,7 +251,7 @@ def allocation(
 
 
 def _config(claim: ResourceClaim, chosen: Sequence[SelectedDevice], classes: Mapping[str, DeviceClass]) -> list[Obj]:
-    """Configurations of classes come first, so that those of the claim take precedence."""
+    """Returns the allocation's config. DeviceClass entries come first, so that the claim's take precedence."""
     found: list[Obj] = []
     for name in dict.fromkeys(one.wanted.deviceClassName for one in chosen):
         used_by = list(dict.fromkeys(one.request for one in chosen if one.wanted.deviceClassName == name))
@@ -259,7 +259,8 @@ def _config(claim: ResourceClaim, chosen: Sequence[SelectedDevice], classes: Map
     for config in claim.spec.devices.config:
         if any(matches_request(one.request, config.get("requests") or ()) for one in chosen):
             found.append({"source": "FromClaim", **config})
-    # What is for all requests names none. Upstream counts names, and takes two alternatives for two requests.
+    # A config for all requests lists none. Upstream compares the number of names, and mistakes two subrequests for two
+    # requests.
     for config in found:
         if all(matches_request(one.request, config.get("requests") or ()) for one in chosen):
             config.pop("requests", None)

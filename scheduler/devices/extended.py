@@ -1,7 +1,7 @@
-"""Extended resources that a DeviceClass stands for (KEP-5004). Pure.
+"""Extended resources backed by a DeviceClass (KEP-5004). No I/O.
 
-A container asks for `example.com/gpu: 1`, as with a device plugin. On a node without such a plugin, the pod gets
-devices of the class by a ResourceClaim, which the scheduler makes for it.
+A container requests `example.com/gpu: 1`, as with a device plugin. On a node without such a plugin, the scheduler
+creates a ResourceClaim for devices of the class.
 """
 
 from collections.abc import Mapping, Sequence
@@ -17,7 +17,7 @@ from scheduler.views import Container, Pod
 
 @dataclass(frozen=True, slots=True)
 class ExtendedClaim:
-    #: As it is created.
+    #: The ResourceClaim to create.
     body: Obj
     #: For the pod's status: which request of the claim serves which container.
     mappings: Sequence[Obj]
@@ -47,7 +47,7 @@ def extended_claim(pod: Pod, classes: Mapping[str, str]) -> ExtendedClaim:
 def _requests(pod: Pod, resource: str, mappings: list[Obj]) -> list[tuple[str, int]]:
     """The requests for one resource with their counts. Adds to `mappings`.
 
-    An init container that ends uses the devices of those that start later, and more only if it needs more.
+    A non-sidecar init container reuses the devices of later containers, and only requests what it lacks.
     """
     first = len(pod.spec.initContainers)
     steps = list(enumerate((*pod.spec.initContainers, *pod.spec.containers)))

@@ -24,7 +24,7 @@ class Pool:
     slices: Sequence[SliceSpec]
 
     def complaint(self, here: Sequence[SliceSpec]) -> str:
-        """Returns why the pool is unusable now, or "". `here` are the slices accessible from the node."""
+        """Returns why the pool is unusable now, or "". `accessible` are the slices that the node can use."""
         if len(self.slices) != self.slices[0].pool.resourceSliceCount:
             return "being updated"  # by its driver, which has not published all of it yet
         devices = [device.name for part in here for device in part.devices]
@@ -57,7 +57,7 @@ class AllocatedDevices:
 
     def count(self, results: Sequence[DeviceResult], step: int) -> None:
         """Adds (`step` 1) or removes (-1) allocation results. Changes nothing if it raises."""
-        held = [one for one in results if not one.adminAccess]  # which leaves a device free
+        held = [one for one in results if not one.adminAccess]  # admin access leaves a device free
         read = [{name: Quantity.parse(text) * step for name, text in one.consumedCapacity.items()} for one in held]
         for one, amounts in zip(held, read, strict=True):
             users = self._sharing if one.shareID else self.devices
@@ -172,7 +172,7 @@ def consumed_capacity(wanted: Mapping[str, str], offer: CandidateDevice) -> Amou
 
 
 def _in_steps(amount: Quantity, limits: Mapping[str, Quantity]) -> Quantity | None:
-    """The amount rounded up to `min` and so many times `step`; None beyond `max`."""
+    """Rounds the amount up to `min` plus a multiple of `step`. Returns None above `max`."""
     least = limits["min"]
     if amount <= least:
         amount = least

@@ -39,7 +39,7 @@ class CachedAllocations:
     stale: list[str]
     found: dict[str, list[list[SelectedDevice]]] = field(default_factory=dict)
     refused: dict[str, Mask] = field(default_factory=dict)
-    #: By driver and pool, the nodes to which it has offered devices.
+    #: (driver, pool) -> the nodes on which its devices were candidates.
     reached: dict[tuple[str, str], set[str]] = field(default_factory=dict)
 
 
@@ -49,7 +49,7 @@ class DeviceState:
         self._classes = informers.of(devices.DEVICE_CLASSES, devices.DeviceClass)
         self._slices = informers.of(devices.SLICES, devices.ResourceSlice)
         self._rules = informers.of(devices.TAINT_RULES, devices.DeviceTaintRule)
-        #: By the claim's uid: what was decided for it and is not in the API yet, and what it has there.
+        #: By claim UID: assumed allocations that are not written yet, and allocations observed in the API.
         self._pending: dict[str, Reservation] = {}
         self._held: dict[str, Sequence[devices.DeviceResult]] = {}
         #: The present pools by the name of their only node, "" for the others; None if they have changed.
@@ -122,7 +122,7 @@ class DeviceState:
         return sorted([*own, *shared], key=lambda pool: (pool.driver, pool.name)) if own and shared else own or shared
 
     def _tainted(self, one: devices.ResourceSlice) -> devices.ResourceSlice:
-        """With the taints of DeviceTaintRules."""
+        """Returns the slice with the taints of matching DeviceTaintRules added to its devices."""
         rules, spec = self._rules.values(), one.spec
         if not rules:
             return one

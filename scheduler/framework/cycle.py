@@ -1,7 +1,7 @@
 """The scheduling cycle: selects a node for a pod from the present state of the cache.
 
 Filters run in order, each for all nodes at once. Each node that is rejected has a reason; the pod's condition and event
-say how many nodes have which. Among equal nodes the choice is random, as upstream means it.
+say how many nodes have which. Among equal nodes the choice is random, as in upstream.
 """
 
 from collections import Counter, OrderedDict
@@ -40,7 +40,7 @@ def decide(
 ) -> SchedulingDecision:
     """Filters and scores the nodes for a pod, and selects the best.
 
-    The `nominated` node is preferred if it fits. `alike` caches the results of equivalent pods.
+    The `nominated` node is preferred if it fits. `equivalence_cache` holds the results of equivalent pods.
     """
     if alike is not None and len(table) and pod.shape is not None:
         mask, scores = alike.judged(pod.shape, pod)
@@ -104,14 +104,16 @@ def choose(
     return table.names[int(ties[rng.randrange(len(ties))])]
 
 
-#: The least recently used shape is forgotten first. Each takes ten bytes for a node.
+#: Size of the LRU equivalence cache. Each entry takes ten bytes per node.
 MAX_SHAPES = 64
 
 
 @dataclass(slots=True)
 class _CacheEntry:
-    """`possible` are the nodes that pass if they have room, `passing` those that have it now. Both include the first
-    `seen` changes of usage in this generation of the table.
+    """The cached results for one pod signature.
+
+    `possible` are the nodes that pass apart from resources, `passing` those that also fit now. The entry reflects the
+    first `seen_changes` usage changes of this table generation.
     """
 
     possible: Mask
@@ -122,7 +124,7 @@ class _CacheEntry:
 
 
 class EquivalenceCache:
-    """Caches filter and score results for pods with the same `shape`, such as replicas of one template.
+    """Caches filter and score results for pods with the same signature, such as replicas of one template.
 
     A scheduling cycle then evaluates only the nodes that have changed.
     """

@@ -26,18 +26,25 @@ from scheduler.plugins.volume_limits import NodeVolumeLimits, VolumeRestrictions
 from scheduler.pod_info import PodInfo
 from scheduler.storage import StorageCache
 
-#: Scores with their weights.
+#: Score plugins with their weights.
 Weighted = Sequence[tuple[Score, float]]
 #: The weights of upstream's default plugins that score.
 SCORES = {
-    **{"TaintToleration": 3, "NodeAffinity": 2, "NodeResourcesFit": 1, "VolumeBinding": 1, "PodTopologySpread": 2},
-    **{"InterPodAffinity": 2, "DynamicResources": 2, "NodeResourcesBalancedAllocation": 1, "ImageLocality": 1},
+    "TaintToleration": 3,
+    "NodeAffinity": 2,
+    "NodeResourcesFit": 1,
+    "VolumeBinding": 1,
+    "PodTopologySpread": 2,
+    "InterPodAffinity": 2,
+    "DynamicResources": 2,
+    "NodeResourcesBalancedAllocation": 1,
+    "ImageLocality": 1,
 }
 #: These only look at the pod and the Node.
 NODE_ONLY_PLUGINS = frozenset({"NodeUnschedulable", "TaintToleration", "NodeAffinity"})
 #: These count pods in domains.
 _TOPOLOGY_PLUGINS = "PodTopologySpread", "InterPodAffinity"
-#: These may change their verdict when pods leave a node. The end of a pod alone frees no device.
+#: Their result may change when pods leave a node. Removing a pod alone frees no DRA device.
 _POD_DEPENDENT_PLUGINS = "NodePorts", "NodeResourcesFit", "VolumeRestrictions", "NodeVolumeLimits"
 
 
@@ -48,7 +55,7 @@ class ProfileConfig:
     #: The names of the plugins that filter, in their order; None: all.
     filters: Sequence[str] | None = None
     scores: Mapping[str, int] = field(default_factory=SCORES.copy)
-    #: By plugin, as upstream names them.
+    #: Plugin arguments by plugin name, with upstream's field names.
     arguments: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
     preempts: bool = True
 
@@ -60,9 +67,9 @@ ProfileConfigs = Mapping[str, ProfileConfig]
 class Profile:
     """A scheduling profile: its plugins in order, with the weights of the scores.
 
-    Plugins not in `domain_filters` and `relative_scores` evaluate each node on its own: for pods with the same
-    `PodInfo.shape` their results only change with the node and, for `NodeResourcesFit` and `BalancedAllocation`, with
-    what the pods there use. `lasting_filters` and `node_filters` are the others.
+    Plugins not in `domain_filters` and `relative_scores` evaluate each node independently: for pods with the same
+    signature, their results only change with the node and, for `NodeResourcesFit` and `BalancedAllocation`, with its
+    usage. Of these filters, preemption can change the result of `node_filters`, but not of `unresolvable_filters`.
     """
 
     def __init__(
@@ -78,12 +85,20 @@ class Profile:
         """`selector_of`: see PodTopologySpread."""
         self.preempts, self.arguments = choice.preempts, defaultdict(dict, choice.arguments)
         plugins: tuple[Any, ...] = (
-            *(NodeUnschedulable(), TaintToleration(), NodeAffinity(**self.arguments["NodeAffinity"])),
-            *(NodePorts(), NodeResourcesFit(devices.is_provided, **self.arguments["NodeResourcesFit"])),
-            *(VolumeRestrictions(cache, storage), NodeVolumeLimits(cache, storage), volumes, VolumeZone(storage)),
+            NodeUnschedulable(),
+            TaintToleration(),
+            NodeAffinity(**self.arguments["NodeAffinity"]),
+            NodePorts(),
+            NodeResourcesFit(devices.is_provided, **self.arguments["NodeResourcesFit"]),
+            VolumeRestrictions(cache, storage),
+            NodeVolumeLimits(cache, storage),
+            volumes,
+            VolumeZone(storage),
             PodTopologySpread(cache, selector_of, **self.arguments["PodTopologySpread"]),
             InterPodAffinity(cache, labels_of, **self.arguments["InterPodAffinity"]),
-            *(devices, BalancedAllocation(**self.arguments["NodeResourcesBalancedAllocation"]), ImageLocality()),
+            devices,
+            BalancedAllocation(**self.arguments["NodeResourcesBalancedAllocation"]),
+            ImageLocality(),
             NodeDeclaredFeatures(),
         )
         known = {plugin.name: plugin for plugin in plugins}
@@ -102,9 +117,7 @@ class Profile:
         ]
 
     def joined(self, filter_and_score: Any, lasting: Filter) -> "Profile":
-        """Returns a copy with the extenders' results for one pod. `lasting` is the part that preemption
-        cannot change.
-        """
+        """Returns a copy with the extenders' results for one pod. Preemption cannot change the `unresolvable` part."""
         profile = copy(self)
         profile.filters, profile.scores = [*self.filters, filter_and_score], [*self.scores, (filter_and_score, 1.0)]
         profile.lasting_filters = [*self.lasting_filters, lasting]

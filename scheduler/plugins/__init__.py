@@ -22,7 +22,7 @@ class FilterResult:
 
     `reasons[text]` is a mask of the nodes to which it applies; a node may have several. Nodes without a reason pass.
 
-    `everywhere` is a reason that concerns the pod itself (upstream: a PreFilter's refusal); then no node passes.
+    `prefilter_reason` concerns the pod itself, like a PreFilter rejection in upstream; then no node passes.
     """
 
     reasons: dict[str, Mask] = field(default_factory=dict)

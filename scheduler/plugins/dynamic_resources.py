@@ -35,11 +35,11 @@ ELSEWHERE = "resourceclaim not available on the node"
 TOO_FEW = "cannot allocate all claims"
 TOO_MANY = "too many combinations of devices to try"
 INVALID = "invalid resource pools were encountered"
-#: The value of the first of several alternatives; each later one has one less.
+#: The score of the first firstAvailable subrequest; each later one scores one less.
 BEST_ALTERNATIVE = 8
 #: The cost of all selectors that are compiled and evaluated for a pod, on all nodes together: about half a second.
 MAX_COST = 2_500_000
-#: Searches are remembered for so many different claims; the least recently used is forgotten first.
+#: Size of the LRU cache of allocation results, in distinct sets of claims.
 MAX_SEARCHED = 8
 
 
@@ -70,7 +70,7 @@ class DynamicResources:
             if resources and self._state.made_for(pod.uid) is not None:
                 raise UnusableClaimError(
                     "cannot schedule extended resource claim"
-                )  # it is from before: see `releasable`
+                )  # left over from a failed binding: see `claim_to_deallocate`
             claims = self._claims(pod)
             for claim in claims:
                 if claim.status.allocation is not None:
@@ -116,10 +116,11 @@ class DynamicResources:
             rejection = ELSEWHERE if any(not _reaches(claim, table, node) for claim in claims) else ""
             unallocated = [*missing, own.claim] if (own := extended(node)) else missing
             if not rejection and unallocated:
-                there = offers(self._state.pools(node), node, table.labels_of(row))
-                for offer in there[0]:
+                candidates, pool_error = offers(self._state.pools(node), node, table.labels_of(row))
+                for offer in candidates:
                     known.reached.setdefault(offer.id[:2], set()).add(node)
-                search = Allocator(unallocated, *there, used, partial(_selects, classes, {}, budget), left, tries_left)
+                matcher = partial(_selects, classes, {}, budget)
+                search = Allocator(unallocated, candidates, pool_error, used, matcher, left, tries_left)
                 try:
                     if chosen := search.run():
                         known.found[node] = chosen
@@ -128,9 +129,9 @@ class DynamicResources:
                 except SearchLimitError:
                     rejection = TOO_MANY
                 except errors.OutOfBudgetError:
-                    return FilterResult(everywhere="the selectors of devices cost too much")
+                    return FilterResult(everywhere="device selectors exceed the CEL cost limit")
                 except (errors.CelError, AllocationError) as error:
-                    # People shall see it, though other nodes may have devices.
+                    # Report the error to the user, even if other nodes have devices.
                     return FilterResult(everywhere=str(error))
                 tries_left = max(0, min(tries_left, search.tries_left))
             if rejection and rejection not in known.refused:
@@ -191,7 +192,7 @@ class DynamicResources:
         return next((claim for claim in own if not all(_reaches(claim, table, node) for node in table.rows)), None)
 
     def _claims(self, pod: PodInfo) -> list[devices.ResourceClaim]:
-        """Raises UnusableClaimError and ClaimNotCreatedError."""
+        """Returns the pod's ResourceClaims. Raises `UnusableClaimError` and `ClaimNotCreatedError`."""
         meta, found = pod.pod.metadata, []
         for wanted in pod.pod.spec.resourceClaims:
             name = devices.claim_name(wanted, pod.pod.status.resourceClaimStatuses)

@@ -33,7 +33,7 @@ def term_matches(term: PodTerm, owner: PodInfo, other: PodInfo, labels_of: Names
 
 
 def by_domain(places: Ints, counts: Ints) -> Scores:
-    """Sums per-node `counts` by topology domain ID (`NodeTable.places`). Entry 0, for unlabelled nodes, is 0."""
+    """Sums per-node `counts` by topology domain ID. Entry 0, for unlabelled nodes, is 0."""
     sums = np.bincount(places, weights=counts).astype(np.float64, copy=False)
     sums[0] = 0.0
     return sums
@@ -89,7 +89,10 @@ class InterPodAffinity:
         return missing
 
     def _counts(self, terms: Sequence[PodTerm], pod: PodInfo) -> list[Ints]:
-        """By row: how many pods match all `terms` of `pod`. Upstream, too, wants one pod that matches all."""
+        """Returns per node the number of pods that match all `terms`.
+
+        As in upstream, a single pod must match them all.
+        """
         labels = selectors.exact_labels(terms[0].labelSelector)
         key, labels_of = ("near", *map(pod.term_key, terms)), self.labels_of
         query = PodQuery(key, labels, lambda other: all(term_matches(term, pod, other, labels_of) for term in terms))

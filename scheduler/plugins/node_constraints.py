@@ -46,7 +46,7 @@ class NodeAffinity:
     name = "NodeAffinity"
 
     def __init__(self, addedAffinity: Mapping[str, Any] = {}) -> None:
-        """`addedAffinity` holds for every pod beside its own."""
+        """`addedAffinity` applies to every pod, in addition to its own affinity."""
         added = convert(addedAffinity, views.NodeAffinity)
         self._required = added.requiredDuringSchedulingIgnoredDuringExecution
         self._preferred = added.preferredDuringSchedulingIgnoredDuringExecution

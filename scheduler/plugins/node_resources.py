@@ -1,8 +1,9 @@
-"""NodeResourcesFit: enough CPU, memory, storage, extended resources and pod slots. It prefers nodes with much room, or
-what its arguments say.
+"""The resource plugins.
 
-BalancedAllocation: the score of NodeResourcesBalancedAllocation. ImageLocality: prefers nodes that have the pod's
-images, above all large ones that many nodes have.
+- NodeResourcesFit requires enough CPU, memory, storage, extended resources and pod slots. It scores by its
+  scoringStrategy, LeastAllocated by default.
+- BalancedAllocation is the NodeResourcesBalancedAllocation score.
+- ImageLocality prefers nodes that have the pod's images, especially large images that many nodes have.
 """
 
 from collections.abc import Callable, Sequence
@@ -16,14 +17,14 @@ from scheduler.node_table import NodeTable
 from scheduler.plugins import MAX_SCORE, FilterResult
 from scheduler.pod_info import PodInfo
 
-#: All pods count for these resources, and for others only those that request them.
+#: These resources are scored for all pods; other resources only for pods that request them.
 NATIVE = ("cpu", "memory", "ephemeral-storage")
 CPU_AND_MEMORY: Sequence[Obj] = {"name": "cpu", "weight": 1}, {"name": "memory", "weight": 1}
 LEAST_ALLOCATED = {"type": "LeastAllocated", "resources": CPU_AND_MEMORY}
 
 
 def _score_by_share(shape: Sequence[Obj]) -> Any:
-    """By the used share in per cent the score, on the line through the points of `shape`."""
+    """Returns the score for each utilization from 0 to 100 percent, interpolated between the points of `shape`."""
     points = [(one["utilization"], one["score"] * 10) for one in shape]
     scores = [points[0][1]] * (points[0][0] + 1)
     for (low, before), (high, after) in pairwise(points):
@@ -42,14 +43,14 @@ class NodeResourcesFit:
     def __init__(
         self, is_provided: Callable[[str], bool], scoringStrategy: Obj = LEAST_ALLOCATED, **ignored: Sequence[str]
     ) -> None:
-        """`is_provided` says which resources DynamicResources gives on nodes that have none themselves."""
+        """`is_dra_resource` returns whether DRA provides an extended resource on nodes that do not advertise it."""
         self._is_provided = is_provided
         self._weights = [(one["name"], one["weight"] or 1) for one in scoringStrategy["resources"] or CPU_AND_MEMORY]
         self._counts_free = scoringStrategy["type"] == "LeastAllocated"
         ratio = scoringStrategy.get("requestedToCapacityRatio")
         self._scores = _score_by_share(ratio["shape"]) if ratio else None
         self._rounds = int(ratio is not None)
-        #: Extended resources, or how they begin, up to the slash.
+        #: Ignored extended resources, and ignored resource groups with a trailing slash.
         self._ignored = {one for one in ignored.get("ignoredResources", ()) if "/" in one}
         self._ignored |= {f"{group}/" for group in ignored.get("ignoredResourceGroups", ())}
 
@@ -136,7 +137,7 @@ class BalancedAllocation:
     def score(self, pod: PodInfo, table: NodeTable, feasible: Mask) -> Any:
         if not any(pod.requests.get(resource) for resource in self._resources):
             return None
-        if {*self._resources} != {"cpu", "memory"}:  # hardly anybody wants others
+        if {*self._resources} != {"cpu", "memory"}:  # rare, so not vectorized
             return np.fromiter((self.score_one(pod, table, row) for row in range(table.size)), np.int64, table.size)
         scores = []
         for requests in ({}, pod.requests):
@@ -173,7 +174,7 @@ def _balance(shares: Sequence[float]) -> int:
 
 #: Less than the minimum for the whole pod has no effect, and more than the maximum per container adds nothing.
 MIN_IMAGE_BYTES, MAX_IMAGE_BYTES = 23 << 20, 1000 << 20
-#: So many results are kept until a node has other images.
+#: The most cached results. The cache is cleared when a node's images change.
 MAX_CACHED_SCORES = 100
 
 

@@ -29,7 +29,7 @@ class TaintToleration:
 
 
 def _by_key(pod: PodInfo) -> Mapping[str, Sequence[Toleration]]:
-    """So a thousand tolerations cost little on a node with a thousand taints."""
+    """Groups a pod's tolerations by key, so that matching stays fast with thousands of tolerations and taints."""
     found = defaultdict(list)
     for toleration in pod.pod.spec.tolerations:
         found[toleration.key].append(toleration)
@@ -37,5 +37,5 @@ def _by_key(pod: PodInfo) -> Mapping[str, Sequence[Toleration]]:
 
 
 def _tolerated(tolerations: Mapping[str, Sequence[Toleration]], taint: Taint) -> bool:
-    """Those without a key are for all taints."""
+    """Returns whether a taint is tolerated. Tolerations with an empty key apply to all taints."""
     return any(tolerates(one, taint) for key in {taint.key, ""} for one in tolerations.get(key, ()))

@@ -46,8 +46,9 @@ class PodTopologySpread:
     name = "PodTopologySpread"
 
     def __init__(self, cache: Cache, selector_of: Callable[[PodInfo], LabelSelector], **defaults: Any) -> None:
-        """`selector_of`: what selects the pods that belong to one without constraints of its own, to which `defaults`
-        apply, the plugin's arguments.
+        """`defaults` are the plugin's arguments, which apply to pods without constraints.
+
+        `selector_of` returns the default selector of such a pod.
         """
         self.cache, self._selector_of = cache, selector_of
         self._is_system = defaults.get("defaultingType", "System") == "System"
@@ -105,8 +106,9 @@ class PodTopologySpread:
     def _costs(
         self, constraint: SpreadConstraint, pod: PodInfo, table: NodeTable, among: Mask, counted: Mask, first: int = 0
     ) -> tuple[Scores, Ints]:
-        """By domain: how much it would be used, and how many nodes of `among` it has. Only pods on `counted` nodes
-        matter. `first` is the first domain that counts, since 0 stands for nodes without the label.
+        """Returns, per topology domain, its cost and its number of `candidates` nodes.
+
+        Only pods on `counted` nodes matter. `first_domain` is 1 to ignore domain 0, the nodes without the label.
         """
         places, counts = table.places(constraint.topologyKey), self._counts(effective_selector(constraint, pod), pod)[0]
         if (eligible := _eligible(constraint, pod, table, counted)) is not table.live:
@@ -119,7 +121,10 @@ class PodTopologySpread:
         return costs, nodes
 
     def _counts(self, selector: LabelSelector | None, pod: PodInfo) -> list[Ints]:
-        """By row: matching pods of the namespace that stay. An empty selector counts none (countPodsMatchSelector)."""
+        """Counts per node the namespace's matching, non-terminating pods.
+
+        An empty selector matches none, like upstream's countPodsMatchSelector.
+        """
         if selector is None or selector.is_empty:
             return [np.zeros(self.cache.table.size, dtype=np.int64)]
         namespace = pod.pod.metadata.namespace
@@ -150,7 +155,7 @@ def _eligible(constraint: SpreadConstraint, pod: PodInfo, table: NodeTable, mask
 
 
 def _reversed(costs: Scores, among: Mask, is_all: bool) -> Scores | None:
-    """The highest score for the lowest cost; 0 for what is not `among` the compared. None if all are equal."""
+    """Converts costs to scores: highest for the lowest cost, 0 outside `candidates`. Returns None if all are equal."""
     if not among.any():
         return None
     rounded: Any = (costs + 0.5).astype(np.int64)

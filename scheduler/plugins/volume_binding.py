@@ -36,9 +36,9 @@ class VolumeCandidates:
     claim: volumes.PersistentVolumeClaim
     size: int
     present: dict[int, volumes.PersistentVolume]
-    #: Where it gets a present volume or a new one.
+    #: The nodes on which the PVC can get an existing or a newly provisioned PV.
     served: Mask
-    #: How much storage the provisioner has, where a volume of this size fits; None if it does not tell.
+    #: The provisioner's free capacity by node row, where this size fits; None without storage capacity tracking.
     free: dict[int, int] | None
 
 
@@ -47,10 +47,11 @@ class VolumeBinding:
 
     def __init__(self, storage: StorageCache) -> None:
         self._storage = storage
-        #: By claim: the write that is under way for another pod, and its node. Pods that share a claim follow it.
+        #: PVC key -> the binding in progress for another pod, and its node. Pods that share the PVC must use the same
+        #: one.
         self._assumed: dict[str, tuple[ClaimBinding, str]] = {}
         self._taken: set[str] = set()  # the names of their volumes
-        #: The last filtered pod and what it would get, for the rest of its decision.
+        #: The last filtered pod and its candidates, reused for the rest of its scheduling cycle.
         self._filtered: tuple[PodInfo | None, list[VolumeCandidates]] = None, []
 
     def assume(self, bindings: Iterable[ClaimBinding], node: str) -> None:
@@ -94,7 +95,7 @@ class VolumeBinding:
                     result.add(NO_SUCH_VOLUME, table.live.copy())
                 else:
                     result.add(CONFLICT, table.live & ~selectors.selector_mask(_required(volume), table))
-            elif not waits or claim.spec.volumeName:  # the binder looks after a volume asked for by name
+            elif not waits or claim.spec.volumeName:  # the PV controller binds a PVC that names its volume
                 return FilterResult(everywhere=UNBOUND)
         supplies, served = self._supplies(pod, table), table.live
         self._filtered = pod, supplies
@@ -145,7 +146,7 @@ class VolumeBinding:
         return self._filtered[1] if self._filtered[0] is pod else self._supplies(pod, table)
 
     def _supplies(self, pod: PodInfo, table: NodeTable) -> list[VolumeCandidates]:
-        """For the claims that are not bound. The smallest one chooses first."""
+        """Returns the candidates for each unbound PVC of the pod. The smallest PVC chooses first."""
         claims = [claim for claim in map(self._storage.claims.get, pod.claims) if claim and not claim.is_bound]
         found: list[VolumeCandidates] = []
         for claim in sorted(claims, key=lambda one: volumes.storage(one.spec.resources.requests)):
@@ -186,7 +187,7 @@ class VolumeBinding:
 def _first_reached(
     offered: list[volumes.PersistentVolume], earlier: list[VolumeCandidates], table: NodeTable
 ) -> dict[int, volumes.PersistentVolume]:
-    """By row the first volume that the node reaches, and that no `earlier` claim of the pod gets there."""
+    """Returns per node row the first accessible PV that no `earlier` PVC of the pod gets on that node."""
     found: dict[int, volumes.PersistentVolume] = {}
     seen: Counter[bytes] = Counter()
     for volume in offered:

@@ -53,7 +53,7 @@ class NodeVolumeLimits:
         for node, row in table.rows.items():
             if (limits := self._storage.limits.get(node, {})).keys().isdisjoint(wanted.values()):
                 continue
-            # Most nodes are so far from their limits that their volumes need not be told apart.
+            # Most nodes are so far below their limits that their volumes need no deduplication.
             most = len(wanted) + self._cache.claims_on.get(node, 0) + len(self._storage.attached(node))
             full[row] = most > min(limits.values()) and self._is_full(node, limits, wanted)
         result.add(TOO_MANY, full)
@@ -90,10 +90,14 @@ class NodeVolumeLimits:
 
 ELSEWHERE = "node(s) had no available volume zone"
 ZONE, REGION = "topology.kubernetes.io/zone", "topology.kubernetes.io/region"
-#: The labels of volumes, and what nodes call the same today. Volumes that drivers make have a node affinity
-#: instead, but people still write these.
-_OLD = "failure-domain.beta.kubernetes.io"
-LABELS = {f"{_OLD}/zone": ZONE, f"{_OLD}/region": REGION, ZONE: ZONE, REGION: REGION}
+#: PV topology labels, mapped to their current node label. Provisioned PVs use node affinity instead, but hand-written
+#: PVs still have these.
+LABELS = {
+    "failure-domain.beta.kubernetes.io/zone": ZONE,
+    "failure-domain.beta.kubernetes.io/region": REGION,
+    ZONE: ZONE,
+    REGION: REGION,
+}
 
 
 class VolumeZone:

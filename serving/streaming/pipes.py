@@ -17,7 +17,7 @@ from websockets.typing import Subprotocol
 
 READ_SIZE = 64 << 10
 MAX_MESSAGE = 16 << 20
-#: What upstream's programs put into one message. Some clients, such as kr8s, refuse messages over 64 KiB.
+#: The message size that upstream uses. Some clients, such as kr8s, reject messages over 64 KiB.
 PIECE = 32 << 10
 PROTOCOL_HEADER = "Sec-WebSocket-Protocol"
 #: kubectl disconnects after a minute without a pong, and the responses to its pings queue behind megabytes of output if

@@ -24,7 +24,7 @@ WEBSOCKET_VERSIONS = (TUNNEL_PROTOCOL, "v4.channel.k8s.io", "v4.base64.channel.k
 async def serve_spdy(session: SpdySession, connect: Connect) -> None:
     """Pairs streams as they arrive and serves each pair in its own task, until the client disconnects."""
     waiting: dict[str, SpdyStream] = {}
-    async with side_tasks() as start:  # they must be cancelled: a pod may be silent, or always have more to say
+    async with side_tasks() as start:  # cancelled on exit, since a pod may never close its connection
         start(session.run())
         while (stream := await session.accept()) is not None:
             kind = stream.headers.get("streamtype", "")

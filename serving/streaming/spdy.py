@@ -199,4 +199,4 @@ def _parse_headers(raw: bytes) -> dict[str, str]:
         (count,) = struct.unpack_from(">I", raw)
         return {text(): text() for _ in range(count)}  # each name comes before its value
     except struct.error as error:
-        raise SpdyError("a header block is cut short") from error
+        raise SpdyError("a header block is truncated") from error

@@ -1,6 +1,6 @@
-"""What is wrong with the cluster on this host, each in one sentence with what to do: the second half of `skiff doctor`.
+"""The cluster health checks of `skiff doctor`. Each finding has a one-sentence problem and a suggested fix.
 
-`skiff up` repairs an address that has changed and expired certificates, where that is possible.
+`skiff up` handles a changed node IP and expired certificates where possible.
 """
 
 import shutil
@@ -18,7 +18,7 @@ from skiff.cluster.membership import versions
 from skiff.cluster.pki import certificates, rotation_record, worker_certificates
 from skiff.cluster.supervisor import launch, status
 
-#: Part of the disk: with less, the kubelet takes no new pods, and removes images.
+#: Below this fraction of free disk space, the kubelet rejects new pods and deletes images.
 LEAST_FREE = 0.15
 SOON_DAYS = 14.0
 #: The clocks of two hosts may differ a little.
@@ -40,22 +40,22 @@ def inspect_node(layout: Layout) -> Iterator[Finding]:
 
 
 def inspect_cluster(node: ClusterSettings, layout: Layout, clock: Clock) -> Iterator[Finding]:
-    """Only reads, and asks no other host."""
+    """Yields findings on certificates, clock, node IP, disks and components. Read-only; contacts no other host."""
     try:
         ends = certificates.expiries(layout, clock)
     except SettingsError as error:
         ends = []
-        yield Finding("certificates", False, str(error), "run `skiff up`; if it cannot make a new one, put back a copy")
-    # If certificates begin in the future, the clock was set back.
+        yield Finding("certificates", False, str(error), "run `skiff up`; if that fails, restore the file")
+    # A notBefore in the future means that the clock was set back.
     ahead = max((each.begin for each in ends), default=0.0) - clock.now()
     is_right = ahead <= MINUTE_SECONDS
-    said = "later than all certificates" if is_right else f"{ahead / 3600:.1f} h before certificates begin"
-    advice = "set the clock (`timedatectl set-ntp true`); if it was wrong when they were made, `skiff certs renew`"
+    said = "consistent with certificates" if is_right else f"{ahead / 3600:.1f} h before certificates are valid"
+    advice = "set the clock (`timedatectl set-ntp true`); if it was wrong when they were issued, `skiff certs renew`"
     yield Finding("clock", is_right, said, advice)
     yield from _inspect_addresses(node)
     if node.role == "worker" and worker_certificates.has_expired(layout, clock):
         advice = worker_certificates.rejoin_advice(node.node_name)
-        yield Finding("identity of this node", False, "its certificate has expired", advice)
+        yield Finding("node credentials", False, "its certificate has expired", advice)
     # Certificates expire with their CA, and nothing rotates a CA automatically.
     last = [one for one in ends if one.name.endswith("ca") and one.days < LEAF_DAYS]
     for first in (last or ends)[:1]:
@@ -71,21 +71,21 @@ def inspect_cluster(node: ClusterSettings, layout: Layout, clock: Clock) -> Iter
             usage = shutil.disk_usage(directory)
             share = usage.free / usage.total
             said = f"{share:.0%} free, {usage.free / 1024**3:.1f} GiB"
-            advice = "free some: pods are evicted when it runs short, and the datastore takes no writes when it is full"
+            advice = "free some space: disk pressure evicts pods, and a full disk blocks datastore writes"
             yield Finding(f"disk of {directory}", share > LEAST_FREE, said, advice, fatal=share < LEAST_FREE / 10)
     if not launch.supervisor_pid(layout):
         taken = launch.taken_ports(node)
-        yield Finding("components", not taken, taken or "stopped, and their ports are free", "end that program")
+        yield Finding("components", not taken, taken or "stopped, and their ports are free", "stop that process")
         return
     for version in node.versions if node.pods else ():  # the kubelet has turned it on
         switch = "net.ipv4.ip_forward" if version == 4 else "net.ipv6.conf.all.forwarding"
         is_on = Path("/proc/sys", *switch.split(".")).read_text().strip() != "0"
-        said = "on" if is_on else "off: pods reach nothing outside of this host, and no pods of other nodes"
-        yield Finding(f"forwarding of IPv{version}", is_on, said, f"sysctl -w {switch}=1")
+        said = "on" if is_on else "off: pods cannot reach external hosts or pods on other nodes"
+        yield Finding(f"IPv{version} forwarding", is_on, said, f"sysctl -w {switch}=1")
     for process in status.processes(layout.status):
         is_well, said = process.state == "ready", process.state
         if process.last_exit:
-            said += f"; before, it {process.last_exit}" if is_well else f": {process.last_exit}"
+            said += f"; previously it {process.last_exit}" if is_well else f": {process.last_exit}"
         yield Finding(process.name, is_well, said, f"see `skiff logs {process.name}`")
         if process.name in UNPRIVILEGED and process.pid and not process.uid:
             advice = "run `skiff down`, then `skiff up` without SKIFF_SANDBOX=no"
@@ -110,10 +110,10 @@ def _renewal(name: str) -> str:
     """How to replace the certificate that `certificates.expiries` calls `name`."""
     is_authority = name.endswith("ca")
     if f"{name}.crt" in EXTERNAL_ETCD_FILES:
-        directory = "a new FOLDER" if is_authority else "its FOLDER"
+        directory = "a new DIRECTORY" if is_authority else "its DIRECTORY"
         return (
-            f"run `skiff certs store` with {directory}, give the datastore's members theirs, and run `skiff up "
-            "--etcd-certificates FOLDER` on each control-plane node"
+            f"run `skiff certs store` with {directory}, install the etcd members' certificates, and run `skiff up "
+            "--etcd-certificates DIRECTORY` on each control-plane node"
         )
     return (
         "run `skiff certs rotate-ca`; after the expiry, on each control-plane node"

@@ -1,4 +1,4 @@
-"""`skiff addons`: what serves volumes, load balancers, Ingresses and Gateways, and how it steps aside for others."""
+"""`skiff addons`: lists, enables and disables the built-in storage, load balancer, Ingress and Gateway add-ons."""
 
 import asyncio
 import os
@@ -27,7 +27,11 @@ from skiff.ctl.printing.columns import show
 
 @dataclass(frozen=True, slots=True)
 class Addon:
-    """We serve it while `collection` has a class that `is_ours`; without `collection`, one of our controllers does."""
+    """A built-in add-on.
+
+    It is enabled while `collection` has a class for which `is_builtin` is true. Without a `collection`, it is a
+    controller that the settings toggle.
+    """
 
     purpose: str
     collection: str = ""
@@ -37,7 +41,7 @@ class Addon:
     finish: Callable[[RestClient], Awaitable[None]] | None = None
 
     async def classes(self, client: RestClient) -> list[str]:
-        found = await client.find(self.collection) or {"items": []}  # the kind itself can be absent
+        found = await client.find(self.collection) or {"items": []}  # the CRD may be missing
         return [one["metadata"]["name"] for one in found["items"] if self.is_ours(one)]
 
     async def remove(self, client: RestClient) -> list[str]:
@@ -57,7 +61,7 @@ ADDONS = {
         gateway_api.add,
         gateway_api.remove,
     ),
-    # Users may make more classes for it, such as `nginx`. While there is one, it has the nodes' ports 80 and 443.
+    # Users may add more classes for it, such as `nginx`. While any exists, it binds ports 80 and 443 on the nodes.
     "ingress": Addon(
         "Ingresses of class `skiff`",
         INGRESS_CLASSES,
@@ -75,15 +79,15 @@ ADDONS = {
 NAME = click.argument("name", type=click.Choice(list(ADDONS)))
 
 
-@click.group(short_help="what serves volumes, load balancers, Ingresses and Gateways")
+@click.group(short_help="List, enable or disable built-in add-ons.")
 def addons() -> None:
-    """What each new cluster has besides Kubernetes itself. Run this on the control plane."""
+    """Manage the built-in storage, load balancer, Ingress and Gateway add-ons. Run this on a control-plane node."""
 
 
 @addons.command("list")
 @STATE_DIR
 def list_addons(state_dir: Path) -> None:
-    """Show what they serve, and which are enabled."""
+    """List the add-ons and whether they are enabled."""
     layout, wanted = control_plane(state_dir)
     rows = []
     for name, addon in ADDONS.items():
@@ -96,7 +100,7 @@ def list_addons(state_dir: Path) -> None:
 @NAME
 @STATE_DIR
 def enable(name: str, state_dir: Path) -> None:
-    """Serve it again, after `disable`."""
+    """Enable an add-on."""
     layout, wanted = control_plane(state_dir)
     addon = ADDONS[name]
     if addon.add is not None:
@@ -110,7 +114,7 @@ def enable(name: str, state_dir: Path) -> None:
 @NAME
 @STATE_DIR
 def disable(name: str, state_dir: Path) -> None:
-    """Stop serving it, so that a program of your own can. `skiff up` leaves it so."""
+    """Disable an add-on, for example to install your own. It stays disabled across `skiff up`."""
     layout, wanted = control_plane(state_dir)
     addon = ADDONS[name]
     if addon.collection:
@@ -118,7 +122,7 @@ def disable(name: str, state_dir: Path) -> None:
             click.echo(f"Class {one} is deleted.")
     else:
         _switch(layout, wanted, tuple(sorted({*wanted.disabled_addons, name})))
-    click.echo(f"{name} is disabled; `skiff addons enable {name}` brings ours back.")
+    click.echo(f"{name} is disabled; `skiff addons enable {name}` re-enables it.")
 
 
 def _switch(layout: Layout, node: ClusterSettings, disabled: tuple[str, ...]) -> None:

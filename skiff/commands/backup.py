@@ -43,7 +43,7 @@ PASSWORD_FILE = click.option(
 )
 
 
-@click.command(short_help="back up the datastore and keys, and optionally volumes and images")
+@click.command(short_help="Back up the datastore, keys, volumes and images.")
 @click.argument("file", type=click.Path(path_type=Path), required=False)
 @STATE_DIR
 @REPOSITORY
@@ -54,12 +54,12 @@ PASSWORD_FILE = click.option(
     default=schedule.DEFAULT_KEEP,
     show_default=True,
     type=click.IntRange(1),
-    help="Scheduled backups to keep.",
+    help="Number of scheduled backups to keep.",
 )
 @click.option("--list", "lists", is_flag=True, help="List the scheduled backup files, or the backups in --repository.")
 @click.option("--now", is_flag=True, help="Run this node's scheduled backup to its repository immediately.")
-@click.option("--worker-password", "worker", metavar="NODE", help="Print a worker's password, given the main one.")
-@click.option("--scheduled", is_flag=True, hidden=True, help="What the supervisor runs when a backup file is due.")
+@click.option("--worker-password", "worker", metavar="NODE", help="Print this worker's repository password.")
+@click.option("--scheduled", is_flag=True, hidden=True, help="Write a scheduled backup file (internal).")
 def backup(
     file: Path | None,
     state_dir: Path,
@@ -78,7 +78,7 @@ def backup(
     and locally built images, incrementally and encrypted; run the command on every node that has volumes.
     Never copy the main password to a worker: --worker-password prints one that opens only that worker's backups.
 
-    Exit code 3 means that a backup was written, but lacks what the output names.
+    Exit code 3 means that a backup was written, but is incomplete; the output lists what is missing.
 
     \b
     skiff backup /backups/monday.tar
@@ -121,11 +121,11 @@ def exit_if_incomplete(operation: str, problems: list[str]) -> None:
 
 def _write_file(layout: Layout, config: ClusterSettings, file: Path | None, say: Say) -> None:
     if file is None or file.is_dir():
-        stop("name a file, or pass --repository; see `skiff backup --help`", 2)
+        stop("pass a file name or --repository; see `skiff backup --help`", 2)
     make_directories(file.absolute().parent)
     if datastore.save(config, layout, file, say).volumes:
-        say("warning: the data of volumes are not in a backup file; --repository includes them")
-    say(f"{file} is written; keep it as safe as the cluster's keys, which are in it")
+        say("warning: a backup file does not include volume data; use --repository for that")
+    say(f"wrote {file}; store it securely, since it contains the cluster's keys")
 
 
 def _run_file_schedule(layout: Layout, config: ClusterSettings, say: Say) -> None:
@@ -140,7 +140,7 @@ def _run_file_schedule(layout: Layout, config: ClusterSettings, say: Say) -> Non
         # The snapshot and the archive exist at the same time, and the datastore must still be able to write.
         shares_disk = directory.stat().st_dev == layout.state.stat().st_dev
         if shares_disk and shutil.disk_usage(directory).free < 3 * disk_usage(layout.etcd)[0]:
-            stop(f"too little free space for a backup in {directory}; free some, or name another with --every")
+            stop(f"too little free space for a backup in {directory}; free some, or choose another with --every")
         _write_file(layout, config, schedule.file_for(planned, clock.now()), say)
         retention.rotate_files(planned, clock.now())
 
@@ -148,7 +148,7 @@ def _run_file_schedule(layout: Layout, config: ClusterSettings, say: Say) -> Non
 def _interval(every: str) -> float:
     seconds = seconds_of("--every", every, 2)
     if seconds < SHORTEST_SECONDS:
-        stop("--every: the shortest time is 5m", 2)
+        stop("--every: the minimum interval is 5m", 2)
     return seconds
 
 
@@ -160,7 +160,7 @@ def _schedule_files(layout: Layout, directory: Path | None, every: str, keep: in
             name = os.path.abspath(directory) if directory else ""
             planned = schedule.Backups(folder=name, node=config.node_name, every_seconds=_interval(every), keep=keep)
             if directory is not None and directory.is_file():
-                stop("--every: name a directory for the files; see `skiff backup --help`", 2)
+                stop("--every: pass a directory, not a file; see `skiff backup --help`", 2)
             (directory or layout.auto_backups).mkdir(mode=0o700, parents=True, exist_ok=True)
         settings.save(layout.settings, msgspec.structs.replace(config, backups=planned, default_backups=False))
         _reload_schedules(layout)
@@ -168,7 +168,7 @@ def _schedule_files(layout: Layout, directory: Path | None, every: str, keep: in
         click.echo("Scheduled backup files are off; existing backups stay.")
     else:
         place = planned.folder or layout.auto_backups
-        click.echo(f"A backup every {every} in {place}; the last {keep} are kept; see `skiff status`.")
+        click.echo(f"Backing up every {every} to {place}; the last {keep} are kept; see `skiff status`.")
 
 
 def _reload_schedules(layout: Layout) -> None:

@@ -26,46 +26,46 @@ from skiff.ctl.printing.columns import show
 TIMEOUT = click.option("--timeout", default="5m", show_default=True, help="How long to wait for a node in each step.")
 
 
-@click.group(short_help="certificates and keys: show, renew, rotate")
+@click.group(short_help="Show, renew and rotate certificates and keys.")
 def certs() -> None:
-    """The certificates of the cluster on this host."""
+    """Manage the cluster's certificates and keys."""
 
 
 @certs.command("show")
 @STATE_DIR
 def certs_show(state_dir: Path) -> None:
-    """Show each certificate's contents and when it expires."""
+    """Show each certificate's subject and expiry."""
     layout = Layout.of(state_dir)
     rows = [(e.name, e.subject, f"{e.days:.0f}d") for e in certificates.expiries(layout, SystemClock())]
     if not rows:
-        stop(f"there are no certificates in {layout.pki}; `skiff up` makes them")
+        stop(f"there are no certificates in {layout.pki}; `skiff up` creates them")
     show([("CERTIFICATE", "SUBJECT", "EXPIRES IN"), *rows])
 
 
 @certs.command("store")
-@click.argument("folder", type=click.Path(path_type=Path, file_okay=False))
+@click.argument("directory", type=click.Path(path_type=Path, file_okay=False))
 @click.argument("addresses", metavar="ADDRESS…", nargs=-1, required=True)
-def certs_store(folder: Path, addresses: tuple[str, ...]) -> None:
-    """Make certificates for a store outside the cluster, with a member at each ADDRESS.
+def certs_store(directory: Path, addresses: tuple[str, ...]) -> None:
+    """Generate certificates for an external etcd with a member at each ADDRESS.
 
-    Copy ca.crt and FOLDER/ADDRESS to each member's host; `skiff up --etcd-certificates FOLDER` takes the rest.
-    Run it again to add members, and to renew what ends within 60 days; the others stay.
+    Copy ca.crt and DIRECTORY/ADDRESS to each member's host, then run `skiff up --etcd-certificates DIRECTORY`.
+    Run it again to add members or to renew certificates that expire within 60 days; the others are kept.
     """
     for address in addresses:
         try:
             ipaddress.ip_address(address)
         except ValueError as error:
             stop(f"ADDRESS: {error}")
-    made = external_etcd.make(folder, addresses, SystemClock())
+    made = external_etcd.make(directory, addresses, SystemClock())
     for written in made:
         click.echo(written)
     if not made:
-        click.echo(f"The certificates in {folder} last for {RENEW_DAYS:.0f} days at least, and stay.")
+        click.echo(f"The certificates in {directory} are valid for at least {RENEW_DAYS:.0f} days; nothing to renew.")
 
 
 @certs.command("renew")
 @STATE_DIR
-@click.option("--due", is_flag=True, help="Only those that expire soon; a running cluster does this each day.")
+@click.option("--due", is_flag=True, help="Only renew certificates that expire soon, as a running node does daily.")
 def certs_renew(state_dir: Path, due: bool) -> None:
     """Renew this node's certificates with the same CAs, and make the components use them.
 
@@ -74,7 +74,7 @@ def certs_renew(state_dir: Path, due: bool) -> None:
     """
     layout = Layout.of(state_dir)
     wanted = settings.of(layout)
-    # After an interruption no file may be due, while services still use the certificates that they have read.
+    # After an interruption no file may be due, while components still use the old certificates.
     renews_all = not due or layout.renewal.exists()
     write_private(layout.renewal, b"")
     if wanted.role == "worker":  # the kubelet renews its own
@@ -84,7 +84,7 @@ def certs_renew(state_dir: Path, due: bool) -> None:
     for name in renewed:
         click.echo(name)
     if restarted := launch.restart_readers(layout, renewed):
-        click.echo(f"\nStarted again with theirs: {', '.join(restarted)}.")
+        click.echo(f"\nRestarted with new certificates: {', '.join(restarted)}.")
     layout.renewal.unlink(missing_ok=True)
     # Also if nothing was due, since the last attempt may have failed.
     if failed := user_kubeconfig.renew(os.environ, user_kubeconfig.read(layout.admin_kubeconfig)):
@@ -95,7 +95,7 @@ def certs_renew(state_dir: Path, due: bool) -> None:
 @STATE_DIR
 @TIMEOUT
 @click.option("--grace-period", default="90s", show_default=True, help="Time for pods to read their new tokens.")
-@click.option("--skip-node", multiple=True, metavar="NAME", help="Leave out a worker that is down; it must join again.")
+@click.option("--skip-node", multiple=True, metavar="NAME", help="Skip a worker that is down; it must join again.")
 @click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 def certs_rotate_ca(state_dir: Path, timeout: str, grace_period: str, skip_node: tuple[str, ...], yes: bool) -> None:
     """Replace the CAs and the ServiceAccount key on all nodes. Pods keep running.
@@ -118,7 +118,7 @@ def certs_rotate_ca(state_dir: Path, timeout: str, grace_period: str, skip_node:
     if wanted.etcd_servers:
         click.echo("The CA of the external etcd is unchanged.")
     for name in rotation.skipped:
-        click.echo(f"{name} must join again: run there what `skiff token create --node-name {name}` prints here.")
+        click.echo(f"{name} must join again: run `skiff token create --node-name {name}` here, and its output there.")
 
 
 @certs.command("rotate-encryption-key")

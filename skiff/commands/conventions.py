@@ -1,4 +1,4 @@
-"""What the commands have in common: --state-dir, progress lines with times, and one clear sentence for an error."""
+"""Helpers shared by the commands: --state-dir, timed progress output and one-line errors."""
 
 import os
 import sys
@@ -13,7 +13,7 @@ from skiff.cluster.supervisor import status
 
 
 class Progress:
-    """`  1.3 s  apiserver is ready`: seconds since the command started."""
+    """Prints progress lines with the seconds since the command started: `  1.3 s  apiserver is ready`."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -24,16 +24,16 @@ class Progress:
 
 
 def stop(sentence: str, code: int = 1) -> NoReturn:
-    """Ends the command with a sentence that names the problem and what to do."""
+    """Prints an error and exits. The message should name the problem and the fix."""
     click.echo(f"skiff: {sentence}", err=True)
     sys.exit(code)
 
 
 def _may_be_used(context: click.Context, _option: click.Parameter, directory: Path) -> Path:
-    """Ends the command if only root may use or make the directory: what failed later would be harder to understand."""
+    """Exits with a clear error if only root can use or create the state directory."""
     directory = status.as_started(directory)
     if context.command.name in ("up", "join", "doctor"):
-        return directory  # these commands say themselves what they need root for
+        return directory  # these commands explain why they need root
     # Without permission to look into a directory, `exists` of a path below it is False.
     nearest = next(
         (each for each in (directory.absolute(), *directory.absolute().parents) if os.path.exists(each)), directory
@@ -44,8 +44,8 @@ def _may_be_used(context: click.Context, _option: click.Parameter, directory: Pa
         if nearest == directory.absolute() or not os.access(nearest, os.X_OK):
             stop(f"the cluster in {directory} belongs to root; run {preflight.as_root()}")
         if context.command.name == "restore":
-            stop(f"making {directory} needs root; run {preflight.as_root()}")
-        stop(f"there is no cluster in {directory}; `skiff up` makes one")
+            stop(f"creating {directory} needs root; run {preflight.as_root()}")
+        stop(f"there is no cluster in {directory}; `skiff up` creates one")
     return directory
 
 
@@ -57,7 +57,7 @@ STATE_DIR = click.option(
     envvar="SKIFF_STATE_DIR",
     show_envvar=True,
     callback=_may_be_used,
-    help="Directory of the cluster on this host.",
+    help="Directory that holds this node's state.",
 )
 
 ENTRANCE = click.option(
@@ -66,5 +66,5 @@ ENTRANCE = click.option(
     envvar="SKIFF_ENTRANCE",
     show_envvar=True,
     metavar="URL",
-    help="Where your tools reach the API, if that is not this host's address, as when a container publishes its port.",
+    help="API server URL for clients, if it differs from the node IP, such as a container's published port.",
 )

@@ -1,4 +1,4 @@
-"""`skiff dashboard`: prints the dashboard's address and a token to log in with, good while the command runs."""
+"""`skiff dashboard`: prints the dashboard URL and a login token that is valid while the command runs."""
 
 import secrets
 import signal
@@ -17,25 +17,25 @@ from skiff.commands.token import ask, control_plane, seconds_of
 ACCOUNTS = "/api/v1/namespaces/{}/serviceaccounts"
 BINDINGS = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings"
 NAMESPACE = "kube-system"
-#: Accounts with all rights, each for one run of this command.
+#: Name prefix of the temporary cluster-admin ServiceAccounts, one per run.
 PREFIX = "dashboard-admin"
 LABEL, EXPIRES = "skiff.dev/dashboard-login", "skiff.dev/expires"
-#: The shortest life of a token that the API gives.
+#: The TokenRequest API's minimum lifetime.
 SHORTEST_SECONDS = 600
 
 
-@click.command(short_help="the dashboard's address, and a token to log in with")
+@click.command(short_help="Print the dashboard URL and a login token.")
 @STATE_DIR
 @ENTRANCE
 @click.option(
-    "--account", default="", metavar="NAMESPACE/NAME", help="Whose token; by default one that may do everything."
+    "--account", default="", metavar="NAMESPACE/NAME", help="ServiceAccount to use. Default: a temporary admin."
 )
-@click.option("--ttl", default="8h", show_default=True, help="How long the token is good at most.")
+@click.option("--ttl", default="8h", show_default=True, help="Maximum lifetime of the token.")
 def dashboard(state_dir: Path, server: str, account: str, ttl: str) -> None:
-    """Print where browsers find the dashboard, and a token for it. Run it on the control plane.
+    """Print the dashboard URL and a login token. Run this on a control-plane node.
 
-    A token that may do everything ends with this command. A token of your own account (--account) stays good until its
-    time is over.
+    By default, the token has cluster-admin permissions and is revoked when this command exits. With --account, it stays
+    valid until it expires.
     """
     layout, wanted = control_plane(state_dir)
     namespace, _, name = account.partition("/")
@@ -43,7 +43,7 @@ def dashboard(state_dir: Path, server: str, account: str, ttl: str) -> None:
         stop(f"--account: {account!r} is not of the form NAMESPACE/NAME")
     seconds = int(seconds_of("--ttl", ttl))
     if seconds < SHORTEST_SECONDS:
-        stop("--ttl: a token lives ten minutes or longer")
+        stop("--ttl: must be at least 10m")
     said = f"Open {server or wanted.server}/ui/ and log in with this token:\n"
     if account:
         click.echo(f"{said}\n{ask(layout, lambda client: token_for(client, seconds, namespace, name))}")
@@ -54,24 +54,27 @@ def dashboard(state_dir: Path, server: str, account: str, ttl: str) -> None:
     name = f"{PREFIX}-{secrets.token_hex(4)}"
     try:
         token = ask(layout, lambda client: lend(client, name, seconds))
-        click.echo(f"{said}\n{token}\n\nCtrl-C ends the login.")
+        click.echo(f"{said}\n{token}\n\nPress Ctrl-C to revoke the token.")
         ended.wait(seconds)
     finally:
         ask(layout, lambda client: take_back(client, name))
 
 
 async def token_for(client: RestClient, seconds: int, namespace: str, name: str) -> str:
-    """Raises StatusError."""
+    """Returns a token for a ServiceAccount. Raises StatusError."""
     spec = {"spec": {"expirationSeconds": seconds}}
     made = await client.create(f"{ACCOUNTS.format(namespace)}/{name}/token", spec)
     return made["status"]["token"]
 
 
 async def lend(client: RestClient, name: str, seconds: int) -> str:
-    """Makes an account with all rights, and a token for it. Removes those that a killed command has left."""
+    """Creates a cluster-admin ServiceAccount and returns a token for it.
+
+    Deletes expired ones that killed commands left behind.
+    """
     now = SystemClock().now()
     for collection in (BINDINGS, ACCOUNTS.format(NAMESPACE)):
-        # Only what has our label: users have accounts of the same names.
+        # Select by label: users may have ServiceAccounts with the same names.
         for found in (await client.get(collection, {"labelSelector": LABEL}))["items"]:
             if timestamps.parse_or((found["metadata"].get("annotations") or {}).get(EXPIRES), 0.0) < now:
                 with tolerate(404):
@@ -86,7 +89,7 @@ async def lend(client: RestClient, name: str, seconds: int) -> str:
 
 
 async def take_back(client: RestClient, name: str) -> None:
-    """Removes the account and its rights; its token is refused from then on."""
+    """Deletes the ServiceAccount and its binding, which invalidates its token."""
     for collection in (BINDINGS, ACCOUNTS.format(NAMESPACE)):
         with tolerate(404):
             await client.delete(f"{collection}/{name}")

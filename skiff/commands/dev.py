@@ -17,17 +17,17 @@ from skiff.testing.host import Host
 
 
 @click.command(
-    short_help="a cluster to try clients and operators on, until Ctrl-C: no root, no containers",
+    short_help="Run a temporary cluster without root or containers.",
     context_settings={"ignore_unknown_options": True},
 )
-@click.option("--nodes", default=1, type=click.IntRange(1, 5000), show_default=True, help="How many nodes it has.")
+@click.option("--nodes", default=1, type=click.IntRange(1, 5000), show_default=True, help="Number of simulated nodes.")
 @click.argument("command", nargs=-1, type=click.UNPROCESSED)
 def dev(nodes: int, command: tuple[str, ...]) -> None:
-    """Start a cluster that is gone with Ctrl-C. Its nodes are played: pods run and are ready, without containers.
+    """Run a temporary cluster until Ctrl-C. Its nodes are simulated: pods become Ready, but no containers run.
 
     \b
     skiff dev --nodes 100
-    skiff dev -- pytest tests/operator      runs a command with KUBECONFIG set, then ends
+    skiff dev -- pytest tests/operator      runs a command with KUBECONFIG set, then exits
     """
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     progress = Progress(SystemClock())
@@ -42,7 +42,7 @@ def dev(nodes: int, command: tuple[str, ...]) -> None:
                 cluster.nodes(nodes - 1)
             cluster.play(cpu="1m", memory="1Mi")  # so that there are metrics, as in a cluster of `skiff up`
         except (ClusterError, OSError) as error:
-            stop(f"no cluster: {str(error) or type(error).__name__}. {host.last_words()}")
+            stop(f"cannot start the cluster: {str(error) or type(error).__name__}. {host.last_words()}")
         if command:
             try:
                 sys.exit(subprocess.call(command, env={**os.environ, "KUBECONFIG": str(cluster.kubeconfig)}))
@@ -50,5 +50,5 @@ def dev(nodes: int, command: tuple[str, ...]) -> None:
                 stop(f"{command[0]} cannot be run: {error.strerror}", 127)
         progress.say(f"{cluster.server} is ready, with {nodes} node{'s' * (nodes > 1)}. In another shell:")
         lessons = f"{Path(sys.executable).with_name('skiffctl')} learn page  # exercises, and the dashboard"
-        click.echo(f"\n  export KUBECONFIG={cluster.kubeconfig}\n  kubectl get nodes\n  {lessons}\n\nCtrl-C ends it.")
+        click.echo(f"\n  export KUBECONFIG={cluster.kubeconfig}\n  kubectl get nodes\n  {lessons}\n\nCtrl-C stops it.")
         signal.pause()

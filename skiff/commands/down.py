@@ -1,4 +1,4 @@
-"""`skiff down`, which `skiff stop` is too, and `skiff delete`: stop this host's cluster, or remove it with its data."""
+"""`skiff down` (alias `stop`) and `skiff delete`: stop this node, or delete it with its data."""
 
 import subprocess
 from pathlib import Path
@@ -24,9 +24,9 @@ GRACE_PERIOD = click.option(
 )
 
 
-@click.command(short_help="stop the cluster, keep its state")
+@click.command(short_help="Stop this node and keep its data.")
 @STATE_DIR
-@click.option("--purge", is_flag=True, help="Delete this host's part of the cluster, with its data.")
+@click.option("--purge", is_flag=True, help="Also delete this node and its data, like `skiff delete`.")
 @GRACE_PERIOD
 @YES
 def down(state_dir: Path, purge: bool, grace_period: int | None, yes: bool) -> None:
@@ -42,12 +42,12 @@ def down(state_dir: Path, purge: bool, grace_period: int | None, yes: bool) -> N
         teardown.stop_node(layout, say, grace_period)
 
 
-@click.command(short_help="delete this host's part of the cluster, with its data")
+@click.command(short_help="Delete this node and its data.")
 @STATE_DIR
 @GRACE_PERIOD
 @YES
 def delete(state_dir: Path, grace_period: int | None, yes: bool) -> None:
-    """Delete this host's part of the cluster, with all data. Lists what will be deleted and asks for confirmation."""
+    """Delete this node and all its data. Lists what will be deleted and asks for confirmation."""
     remove(Layout.of(state_dir), grace_period, yes)
 
 
@@ -66,43 +66,41 @@ def _is_there(layout: Layout) -> bool:
 
 
 def _ask(layout: Layout) -> None:
-    """Ends the command unless the user agrees."""
+    """Exits unless the user confirms."""
     click.echo("This permanently deletes:")
     for line in deletion_summary(layout):
         click.echo(f"  {line}")
     try:
         agreed = click.confirm("Delete all this?")
-    except click.Abort:  # nobody is there to answer
+    except click.Abort:  # not interactive
         click.echo()
-        stop("nothing was deleted, since nobody answered; --yes deletes without a question")
+        stop("nothing was deleted, since this needs confirmation; pass --yes to skip the prompt")
     if not agreed:
         stop("nothing was deleted")
 
 
 def deletion_summary(layout: Layout) -> list[str]:
-    """One line for each kind of thing that will be deleted. If the settings cannot be read, only the lines that need
-    them are missing.
-    """
+    """Returns one line for each kind of data that will be deleted. Works with unreadable settings too."""
     wanted = teardown.readable_settings(layout)
     lines = [_cluster(wanted, layout)]
     volumes = [path for path in storage.volumes_directory(layout).glob("pvc-*") if path.is_dir()]
     keeps_volumes = removal.keeps_volumes(layout)
     if volumes and not keeps_volumes:
         count = "1 volume" if len(volumes) == 1 else f"{len(volumes)} volumes"
-        lines.append(f"the data of pods: {count}{_size(volumes[0].parent)} in {volumes[0].parent}")
+        lines.append(f"volume data: {count}{_size(volumes[0].parent)} in {volumes[0].parent}")
     trash = storage.volumes_directory(layout) / ".trash"
     if any(trash.glob("*")) and not keeps_volumes:
         lines.append(f"deleted volumes that could still be recovered, in {trash}")
     for title, directory in (
         ("the scheduled backups", layout.auto_backups),
-        ("what restores have moved aside", layout.before_restore),
+        ("data replaced by earlier restores", layout.before_restore),
     ):
         if any(directory.glob("*")):
             lines.append(f"{title}, in {directory}")
     if wanted is None or wanted.pods:
         lines.append("the containers, images and logs of this node")
     if systemd.is_installed(layout):
-        lines.append(f"the start at boot ({systemd.UNIT})")
+        lines.append(f"the systemd unit ({systemd.UNIT})")
     return lines
 
 
@@ -120,7 +118,7 @@ def _cluster(wanted: settings.ClusterSettings | None, layout: Layout) -> str:
 
 
 def _size(directory: Path) -> str:
-    """As ` (12M)`; "" if it takes long to find out."""
+    """Returns the disk usage as ` (12M)`, or "" if `du` is too slow."""
     command = ["du", "-shx", str(directory)]
     try:
         done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=5.0)

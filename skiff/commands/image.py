@@ -27,7 +27,7 @@ from skiff.ctl.printing.columns import show
 
 @dataclass(frozen=True, slots=True)
 class Opened:
-    """Call it to open the images of this node."""
+    """A callable that opens this node's image store."""
 
     layout: Layout
     mirrors: Mapping[str, str]
@@ -37,7 +37,7 @@ class Opened:
 
 
 def on_images(work: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., None]:
-    """Gives a command, as its first argument, what opens the images of this node."""
+    """Decorates an async command to receive an ImageStoreOpener as its first argument."""
 
     @STATE_DIR
     @wraps(work)
@@ -45,29 +45,32 @@ def on_images(work: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., N
         layout = Layout.of(state_dir)
         wanted = settings.load(layout.settings)
         if wanted is not None and wanted.container_runtime == "docker":
-            stop("the images of this node are Docker's: use `docker build`, `docker load` and `docker images`")
+            stop("this node uses Docker's images: use `docker build`, `docker load` and `docker images`")
         mirrors = wanted.registry_mirrors if wanted is not None else {}
         try:
             asyncio.run(work(Opened(layout, mirrors), **given))
         except RpcError as error:
-            stop(f"containerd does not answer ({error.message}); is the cluster up? `skiff status` tells")
+            stop(f"containerd does not respond ({error.message}); check `skiff status`")
         except (ArchiveError, BuildError, NoBusyboxError, RegistryError, OSError, ValueError) as error:
             stop(str(error))
 
     return command
 
 
-@click.group(short_help="images: build, load, pull, rm, list, prune")
+@click.group(short_help="Build, load, pull, list and remove images.")
 def image() -> None:
-    """Images of this node. Pods use loaded ones, unless imagePullPolicy is Always and a registry has the same name."""
+    """Manage this node's container images.
+
+    Pods use a loaded image unless imagePullPolicy is Always and a registry has an image of the same name.
+    """
 
 
-@image.command("load", short_help="load archives made by `docker save`, and OCI layouts")
+@image.command("load", short_help="Load `docker save` archives or OCI layouts.")
 @click.argument("archives", nargs=-1, required=True, type=click.Path(exists=True, allow_dash=True, path_type=Path))
-@click.option("--name", default="", help="What the image is to be called; without a tag it keeps that of the archive.")
+@click.option("--name", default="", help="Name for the image. Without a tag, the archive's tag is kept.")
 @on_images
 async def load(opened: Opened, archives: tuple[Path, ...], name: str) -> None:
-    """Load every image of the files (or folders with an OCI layout) and print their names. `-` reads from a pipe.
+    """Load all images from archives or OCI layout directories, and print their names. `-` reads from stdin.
 
     An OCI layout may contain only a tag, such as `v1.0`. The image then gets the file's name: app.tar gives app:v1.0.
     """
@@ -85,28 +88,28 @@ async def load(opened: Opened, archives: tuple[Path, ...], name: str) -> None:
 
 @image.command(
     "build",
-    short_help="from a Dockerfile, or the toolbox (busybox) of this host's own files",
+    short_help="Build an image from a Dockerfile.",
     context_settings={"ignore_unknown_options": True},
 )
-@click.argument("arguments", nargs=-1, type=click.UNPROCESSED, metavar="[OPTIONS OF BUILDAH]... [CONTEXT]")
-@click.option("-t", "--tag", default="", help=f"Name of the image ({TOOLBOX_IMAGE} when no folder is given).")
+@click.argument("arguments", nargs=-1, type=click.UNPROCESSED, metavar="[BUILDAH OPTIONS]... [CONTEXT]")
+@click.option("-t", "--tag", default="", help=f"Image name. Default without CONTEXT: {TOOLBOX_IMAGE}.")
 @click.option(
     "-f",
     "--file",
     "dockerfile",
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
-    help="The Dockerfile, if it is another than CONTEXT/Dockerfile.",
+    help="Path of the Dockerfile. Default: CONTEXT/Dockerfile.",
 )
-@click.option("--build-arg", "given", multiple=True, metavar="NAME=VALUE", help="Value of an ARG; may be repeated.")
+@click.option("--build-arg", "build_args", multiple=True, metavar="NAME=VALUE", help="Set an ARG; can be repeated.")
 @on_images
 async def build(
-    opened: Opened, arguments: tuple[str, ...], tag: str, dockerfile: Path | None, given: tuple[str, ...]
+    opened: Opened, arguments: tuple[str, ...], tag: str, dockerfile: Path | None, build_args: tuple[str, ...]
 ) -> None:
-    """Make an image in the node's containerd and print its name.
+    """Build an image into this node's containerd and print its name.
 
-    With a folder, its Dockerfile is built by buildah (`apt install buildah`), which takes further options, such as
-    --target, --secret and --no-cache. RUN uses the host's network. Base images may be on this node. Without a folder,
-    the toolbox image is built.
+    CONTEXT is a directory whose Dockerfile is built with buildah (`apt install buildah`). Other options, such as
+    --target, --secret and --no-cache, are passed to buildah. RUN uses the host network. Base images may be local.
+    Without CONTEXT, builds the toolbox image from this host's busybox.
     """
     if not arguments:
         async with opened() as images:
@@ -114,19 +117,19 @@ async def build(
         return
     *options, context = arguments
     if not tag:
-        stop("-t NAME is missing: how is the image to be called, such as skiff.local/app:1?")
+        stop("-t NAME is required, for example -t skiff.local/app:1")
     layout = opened.layout
     builder = Builder(layout.builds, layout.builds_run, layout.containerd_root, opened.mirrors)
     file = dockerfile or Path(context, "Dockerfile")
     if not await asyncio.to_thread(file.exists):
-        stop(f"there is no Dockerfile in {context}; name another file with -f, and the folder at the end")
+        stop(f"there is no Dockerfile in {context}; pass one with -f, and put the context directory last")
     async with opened() as images:
-        names = await builder.build(images, tag, file, context, given, options)
+        names = await builder.build(images, tag, file, context, build_args, options)
     for name in names:
         click.echo(name)
 
 
-@image.command("pull", short_help="fetch from a registry, before a pod needs them")
+@image.command("pull", short_help="Pull images from a registry.")
 @click.argument("names", nargs=-1, required=True)
 @on_images
 async def pull(opened: Opened, names: tuple[str, ...]) -> None:
@@ -136,18 +139,18 @@ async def pull(opened: Opened, names: tuple[str, ...]) -> None:
             click.echo(await images.pull(name))
 
 
-@image.command("rm", short_help="remove images of this node")
+@image.command("rm", short_help="Remove images from this node.")
 @click.argument("names", nargs=-1, required=True)
 @on_images
 async def remove(opened: Opened, names: tuple[str, ...]) -> None:
-    """Remove images with all their names. Containers that use them continue to run."""
+    """Remove images with all their tags. Containers that use them continue to run."""
     async with opened() as images:
         missing = [name for name in names if not await images.remove(name)]
     if missing:
-        stop(f"not on this node: {', '.join(missing)}; `skiff image list` shows what is")
+        stop(f"image not found on this node: {', '.join(missing)}; see `skiff image list`")
 
 
-@image.command("prune", short_help="discard the build cache")
+@image.command("prune", short_help="Delete the build cache.")
 @STATE_DIR
 def prune(state_dir: Path) -> None:
     """Discard the layers that `skiff image build` has cached. Images are kept, and the cluster need not run."""
@@ -159,7 +162,7 @@ def prune(state_dir: Path) -> None:
     click.echo(f"Freed {freed / 1e6:.1f} MB of build cache.")
 
 
-@image.command("list", short_help="images of this node")
+@image.command("list", short_help="List this node's images.")
 @on_images
 async def list_images(opened: Opened) -> None:
     """List the images of this node with their sizes."""

@@ -1,4 +1,4 @@
-"""`skiff install` and `skiff uninstall`: whether this host's part of the cluster starts at boot."""
+"""`skiff install` and `skiff uninstall`: manage the systemd unit that starts this node at boot."""
 
 from pathlib import Path
 
@@ -10,33 +10,34 @@ from skiff.cluster.supervisor import launch
 from skiff.commands.conventions import STATE_DIR, stop
 
 
-@click.command(short_help="start this host's part of the cluster at boot")
+@click.command(short_help="Install a systemd unit that starts this node at boot.")
 @STATE_DIR
 def install(state_dir: Path) -> None:
-    """Write and enable skiff.service, a systemd unit, on a control-plane node or a worker.
+    """Install and enable the systemd unit skiff.service, on a control-plane node or a worker.
 
-    From then on systemd also watches the cluster, and `systemctl start` and `stop` are `skiff up` and `skiff down`.
+    systemd then starts the node at boot and supervises it. `systemctl start` and `systemctl stop` are equivalent to
+    `skiff up` and `skiff down`.
     """
     layout = Layout.of(state_dir)
-    preflight.need_root("units of systemd belong to root")
+    preflight.need_root("installing a systemd unit needs root")
     if not layout.settings.exists():
         stop(f"there is no cluster in {layout.state} to start; run `skiff up` or `skiff join` first")
     try:
         systemd.install(layout)
         if systemd.systemd_runs() and launch.supervisor_pid(layout):
-            systemd.start(wait=True)  # It takes over what runs; nothing is interrupted.
+            systemd.start(wait=True)  # adopts the running components without a restart
     except OSError as error:
         stop(f"{error.filename} cannot be written: {error.strerror}")
-    click.echo(f"{systemd.FOLDER / systemd.UNIT} starts this host's part of the cluster at boot.")
+    click.echo(f"{systemd.FOLDER / systemd.UNIT} starts this node at boot.")
     if not systemd.systemd_runs():
-        click.echo("Systemd does not run now, so this is for the next boot with it.")
+        click.echo("systemd is not running; the unit takes effect at the next boot with systemd.")
 
 
-@click.command(short_help="remove the systemd unit")
+@click.command(short_help="Remove the systemd unit.")
 @STATE_DIR
 def uninstall(state_dir: Path) -> None:
-    """Remove skiff.service. The cluster and its data stay, and what runs continues."""
-    preflight.need_root("units of systemd belong to root")
+    """Remove skiff.service. The node keeps running, and its data are kept."""
+    preflight.need_root("removing a systemd unit needs root")
     removed = systemd.uninstall(Layout.of(state_dir))
     click.echo(
         f"{systemd.UNIT} is removed." if removed else "This cluster does not start at boot; nothing was changed."

@@ -18,14 +18,16 @@ from skiff.commands.conventions import STATE_DIR, Progress, stop
 from skiff.commands.up import EXTRA_CONFIG, NODE_IP, PODS, REGISTRY_MIRROR, check_extra_flags, extra_flags
 
 
-@click.command(short_help="make this host a worker or an additional control-plane node of a cluster")
+@click.command(short_help="Join a cluster as a worker or control-plane node.")
 @click.option("--server", default="", help="URL of the cluster's apiserver, https://HOST:PORT.")
-@click.option("--token", default="", help="A token made there by `skiff token create`.")
-@click.option("--ca-hash", default="", help="sha256:… of the cluster's CA, from the same place.")
+@click.option("--token", default="", help="Join token, from `skiff token create`.")
+@click.option("--ca-hash", default="", help="Hash of the cluster's CA (sha256:…), from `skiff token create`.")
 @click.option("--ca-data", default="", help="The CA certificate in base64, if the cluster rejects anonymous requests.")
 @click.option("--control-plane", "control_plane", is_flag=True, help="Make this host an additional control-plane node.")
-@click.option("--certificate-key", default="", help="Decrypts the shared keys; `skiff token create --control-plane`.")
-@click.option("--node-name", help="Name of this node; the host's name by default.")
+@click.option(
+    "--certificate-key", default="", help="Key that decrypts the shared CAs, from `skiff token create --control-plane`."
+)
+@click.option("--node-name", help="Name of this node. Default: the hostname.")
 @click.option("--node-ip", help=NODE_IP)
 @STATE_DIR
 @PODS
@@ -57,12 +59,12 @@ def join(
     try:
         settings.check_mirrors({registry: url for registry, url in registry_mirrors.items() if url})
         if pods is False and not control_plane:
-            raise SettingsError("--no-pods: a worker is there for pods; add --control-plane, or leave it out")
+            raise SettingsError("--no-pods: requires --control-plane, since a worker must run pods")
         if control_plane:
             check_key(certificate_key)
         elif certificate_key:
             raise SettingsError(
-                "--certificate-key: it is for control-plane nodes; add --control-plane, or leave it out"
+                "--certificate-key: requires --control-plane"
             )
         given: dict[str, Any] = {"registry_mirrors": registry_mirrors} if registry_mirrors else {}
         if extra:  # checked before the cluster knows of this host
@@ -76,7 +78,7 @@ def join(
             wanted = settings.merge(wanted, msgspec.structs.replace(wanted, **given), frozenset(given))
             start_node(wanted, layout, progress.say, wait)
     except KeyboardInterrupt:
-        stop("interrupted; what has started continues: `skiff status` shows it, `skiff down` stops it", 130)
+        stop("interrupted; started components keep running: see `skiff status`, or run `skiff down`", 130)
     if wanted.role == "worker":
         click.echo(f"\nThis host is node {wanted.node_name} of {wanted.server}.")
     else:

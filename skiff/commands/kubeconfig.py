@@ -21,7 +21,7 @@ from skiff.commands.token import ask, control_plane, seconds_of
 from skiff.ctl.printing.columns import show
 
 
-@click.group(short_help="print, list and revoke kubeconfigs", invoke_without_command=True)
+@click.group(short_help="Print, issue, list and revoke kubeconfigs.", invoke_without_command=True)
 @STATE_DIR
 @ENTRANCE
 @click.option("--user", metavar="NAME", help="Issue a new kubeconfig for this user; requires --role.")
@@ -98,7 +98,7 @@ def kubeconfig_revoke(state_dir: Path, identifier: str | None, user: str | None,
     `--user kubernetes-admin` revokes every copy of the administrator's kubeconfig, and gives you a new one.
     """
     if bool(identifier) == bool(user):
-        raise click.UsageError("give either an ID from `skiff kubeconfig list`, or --user")
+        raise click.UsageError("pass either an ID from `skiff kubeconfig list`, or --user")
     if user == SUPER_ADMIN:
         stop(f"{SUPER_ADMIN} cannot be revoked; `skiff certs rotate-ca` replaces it")
     if user and user != ADMIN:

@@ -22,10 +22,10 @@ from skiff.commands.conventions import STATE_DIR, stop
 from skiff.ctl.printing.columns import show
 
 
-@click.command("status", short_help="show the state of this node's components")
+@click.command("status", short_help="Show the status of this node's components.")
 @STATE_DIR
 def show_status(state_dir: Path) -> None:
-    """Show the components of this host, who leads the cluster, and when the first certificate expires.
+    """Show this node's components, the current leaders, and the next certificate expiry.
 
     Exit code 0 when every component is ready.
     """
@@ -35,7 +35,7 @@ def show_status(state_dir: Path) -> None:
         storage.check(layout)
         if layout.settings.exists():
             stop(f"the cluster in {layout.state} has not run since this host started; `skiff up` starts it")
-        stop(f"there is no cluster in {layout.state}; `skiff up` makes one")
+        stop(f"there is no cluster in {layout.state}; `skiff up` creates one")
     alive = launch.supervisor_pid(layout) != 0
     now = clock.now()
     rows = []
@@ -49,7 +49,7 @@ def show_status(state_dir: Path) -> None:
         )
     show([("COMPONENT", "STATE", "PID", "FOR", "RESTARTS", "LAST EXIT"), *rows])
     wanted = settings.load(layout.settings)
-    # Only control-plane nodes can ask the datastore. If this one has ended, only others know the leaders.
+    # Only control-plane nodes can query the datastore. If this one is stopped, only others know the leaders.
     if wanted is not None and wanted.role == "control-plane":
         found = [one for one in asyncio.run(leaders.find(wanted, layout)) if alive or one.name != leaders.UNKNOWN]
         if found:
@@ -73,12 +73,12 @@ def show_status(state_dir: Path) -> None:
         raise SystemExit(1)
 
 
-@click.command(short_help="check this host and its cluster for problems")
+@click.command(short_help="Check this host and its cluster for problems.")
 @STATE_DIR
 def doctor(state_dir: Path) -> None:
-    """Check this host and the cluster on it: one line for each check, with what to do where something is wrong.
+    """Check this host and its cluster, and suggest a fix for each problem.
 
-    Exit code 1 if something necessary is missing.
+    Exits with code 1 if a required check fails.
     """
     layout = Layout.of(state_dir)
     try:
@@ -99,13 +99,13 @@ def doctor(state_dir: Path) -> None:
     raise SystemExit(1 if any(one.fatal and not one.ok for one in found) else 0)
 
 
-@click.command(short_help="print the log of a component")
+@click.command(short_help="Print a component's log.")
 @click.argument("service", metavar="COMPONENT")
 @STATE_DIR
 @click.option("-f", "--follow", is_flag=True, help="Stream new lines.")
-@click.option("-n", "--lines", default=100, show_default=True, help="How many of the last lines.")
+@click.option("-n", "--lines", default=100, show_default=True, help="Number of recent lines to show.")
 def logs(service: str, state_dir: Path, follow: bool, lines: int) -> None:
-    """Print the end of the log of a COMPONENT: one that `skiff status` lists, or `supervisor`, which starts them."""
+    """Print the log of COMPONENT, which is a name from `skiff status` or `supervisor`."""
     layout = Layout.of(state_dir)
     if service == "supervisor" and systemd.is_in_charge(layout):
         command = ["journalctl", f"--unit={systemd.UNIT}", f"--lines={lines}", "--no-pager"]
@@ -113,7 +113,7 @@ def logs(service: str, state_dir: Path, follow: bool, lines: int) -> None:
     path = layout.log_of(service)
     if "/" in service or not path.exists():
         have = ", ".join(sorted(p.stem for p in layout.logs.glob("*.log"))) or "none yet"
-        stop(f"no log of {service!r}; there are: {have}")
+        stop(f"no log for {service!r}; available: {have}")
     command = ["tail", "-n", str(lines), *(["-F"] if follow else []), str(path)]
     code = subprocess.run(command, check=False).returncode
     raise SystemExit(0 if code == -signal.SIGPIPE else code)

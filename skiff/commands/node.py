@@ -1,4 +1,4 @@
-"""`skiff node`: hosts of the cluster, seen from a control-plane node."""
+"""`skiff node`: removes nodes and recovers from lost quorum."""
 
 import asyncio
 import re
@@ -20,20 +20,20 @@ from skiff.commands.conventions import STATE_DIR, Progress, stop
 from skiff.commands.down import YES
 from skiff.commands.token import ask, control_plane
 
-STILL_RUNNING = f"{PURGE} makes it leave from there, and --force locks it out from here"
+STILL_RUNNING = f"run {PURGE} on that node, or pass --force to lock it out"
 WORKER_HOLDS = """
-If {name} is in the wrong hands, replace the Secrets of its pods and the TLS keys of Ingresses and Gateways, and delete
+If {name} is compromised, replace the Secrets of its pods and the TLS keys of Ingresses and Gateways, and delete
 the join tokens that `skiff token list` shows. Revoke its access to the backup storage, too."""
 CONTROL_PLANE_HOLDS = """
 {name} still holds the CA keys, administrators' kubeconfigs, the ServiceAccount key, the encryption key and its copy of
-the datastore: whoever has its disk controls this cluster. If it is in the wrong hands, run `skiff certs rotate-ca`,
+the datastore: whoever has its disk controls this cluster. If it is compromised, run `skiff certs rotate-ca`,
 then `skiff certs rotate-encryption-key`, and replace the contents of all Secrets. Before that, move the backups out of
 any repository whose password it had, or the next backup gives it the new keys."""
 
 
-@click.group(short_help="remove nodes, or recover from a lost quorum")
+@click.group(short_help="Remove nodes, or recover from lost quorum.")
 def node() -> None:
-    """Hosts of this cluster. Run it on a control-plane node."""
+    """Manage the cluster's nodes. Run this on a control-plane node."""
 
 
 @node.command("alone")
@@ -47,17 +47,17 @@ def node_alone(state_dir: Path, yes: bool) -> None:
     layout, wanted = control_plane(state_dir)
     clock = SystemClock()
     if not yes:
-        click.confirm("The other control-plane nodes may never come back with their data. Continue alone?", abort=True)
+        click.confirm("The other control-plane nodes must never restart with their old data. Continue?", abort=True)
     say = Progress(clock).say
     with workflow.lock(layout, say):
         asyncio.run(quorum.force_new_cluster(wanted, layout, clock, say))
-    click.echo("\nRun `skiff node remove NAME` for each of the lost, then add control-plane nodes again.")
+    click.echo("\nRun `skiff node remove NAME` for each lost node, then add control-plane nodes again.")
 
 
 @node.command("remove")
 @STATE_DIR
 @click.argument("name")
-@click.option("--force", is_flag=True, help="Also if the node is running, or its Node was deleted earlier.")
+@click.option("--force", is_flag=True, help="Proceed even if the node is running or its Node object is gone.")
 def node_remove(state_dir: Path, name: str, force: bool) -> None:
     """Remove the node NAME and lock it out: revoke its credentials, delete its Node and its etcd member.
 
@@ -65,7 +65,7 @@ def node_remove(state_dir: Path, name: str, force: bool) -> None:
     """
     layout, wanted = control_plane(state_dir)
     if name == wanted.node_name:
-        stop(f"this is the host itself; {PURGE} makes it leave")
+        stop(f"cannot remove the local node; use {PURGE} instead")
     if not re.fullmatch(r"[a-z0-9:][a-z0-9.:-]*", name):
         stop(f"{name!r} is not a node name; `kubectl get nodes` shows them")
     was_member = False
@@ -73,11 +73,11 @@ def node_remove(state_dir: Path, name: str, force: bool) -> None:
         try:
             was_member = asyncio.run(etcd_members.forget(wanted, layout, name, force))
         except RpcError as error:
-            stop(f"the datastore does not remove the member {name}: {error.message}")
+            stop(f"cannot remove etcd member {name}: {error.message}")
         except etcd_members.MemberAliveError:
-            stop(f"{name} is a control-plane node that responds; {STILL_RUNNING}")
+            stop(f"{name} is a running control-plane node; {STILL_RUNNING}")
         if was_member:
-            click.echo(f"the datastore continues without its member {name}")
+            click.echo(f"removed etcd member {name}")
 
     async def remove(client: RestClient) -> None:
         path = f"/api/v1/nodes/{name}"
@@ -85,7 +85,7 @@ def node_remove(state_dir: Path, name: str, force: bool) -> None:
         was_control_plane = was_member or versions.PREFIX + name in await config_maps.read(client, CLUSTER_SETTINGS)
         if not (found or was_control_plane or force):
             raise SettingsError(
-                f"{name} is no host of this cluster; `kubectl get nodes` shows them, and --force locks out a node that "
+                f"{name} is not a node of this cluster; see `kubectl get nodes`. --force locks out a node that "
                 "was deleted earlier"
             )
         if found and is_true(found, "Ready") and not (was_member or force):

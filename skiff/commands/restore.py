@@ -48,12 +48,12 @@ def confirm(question: str, flags: str) -> bool:
         stop(f"nothing was changed, since this needs confirmation; pass {flags}")
 
 
-@click.command(short_help="restore the cluster, volumes or a namespace from a backup")
+@click.command(short_help="Restore the cluster, volumes or a namespace.")
 @click.argument("file", type=click.Path(path_type=Path, dir_okay=False, exists=True, resolve_path=True), required=False)
 @STATE_DIR
 @REPOSITORY
 @PASSWORD_FILE
-@click.option("--snapshot", default="", metavar="ID", help="The backup in the repository. Default: the newest.")
+@click.option("--snapshot", default="", metavar="ID", help="Repository backup to restore. Default: the newest.")
 @click.option("--namespace", "-n", help="Restore only this namespace, with its volumes, into the running cluster.")
 @click.option("--volumes-only", is_flag=True, help="Restore only this node's volumes and images. Implied on workers.")
 @click.option(
@@ -63,9 +63,9 @@ def confirm(question: str, flags: str) -> bool:
     help="What to do with volumes that exist on this node and in the backup. Default: prompt.",
 )
 @click.option(
-    "--restore-keys", is_flag=True, help="Take the backup's CAs and keys even if this node still has its own."
+    "--restore-keys", is_flag=True, help="Use the backup's CAs and keys even if this node still has its own."
 )
-@click.option("--node-ip", default="", help="Address of this node; by default the earlier one if this host has it.")
+@click.option("--node-ip", default="", help="IP address of this node. Default: the previous one, if still assigned.")
 @click.option(
     "--volumes-dir",
     type=click.Path(path_type=Path, file_okay=False, resolve_path=True),
@@ -83,14 +83,14 @@ def restore(
 ) -> None:
     """Restore from FILE or a repository, in place or on a new host; then run `skiff up`.
 
-    The present datastore is moved aside, not deleted. Volume data are only overwritten after confirmation. If the
+    The current datastore is moved aside, not deleted. Volume data are only overwritten after confirmation. If the
     command is interrupted, run it again. With several control-plane nodes, run `skiff down` on the others first.
     """
     layout, say = Layout.of(state_dir), Progress(SystemClock()).say
     if namespace == "":  # an unset shell variable must not restore the whole cluster
         stop("--namespace: the name is empty", 2)
     if flags["file"] and repository:
-        stop("name either a file or --repository", 2)
+        stop("pass either a file or --repository", 2)
     if not repository and (flags["snapshot"] or flags["volumes_only"] or overwrite):
         stop("--snapshot, --volumes-only and --overwrite-volumes need --repository; a file has no volumes", 2)
     if (namespace or flags["volumes_only"]) and (flags["node_ip"] or flags["volumes_dir"] or flags["restore_keys"]):

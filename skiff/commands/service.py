@@ -1,4 +1,4 @@
-"""`skiff service`: where an application answers, as `minikube service` says it."""
+"""`skiff service`: prints a Service's URLs, like `minikube service`."""
 
 from pathlib import Path
 
@@ -12,14 +12,17 @@ from skiff.commands.token import ask, control_plane
 from skiff.ctl.printing.columns import show
 
 
-@click.command(short_help="the address of an application")
+@click.command(short_help="Print the URLs of a Service.")
 @click.argument("name")
 @STATE_DIR
-@click.option("-n", "--namespace", default="default", show_default=True, help="Its namespace.")
+@click.option("-n", "--namespace", default="default", show_default=True, help="Namespace of the Service.")
 @click.option("--url", "only_urls", is_flag=True, help="Print the URLs and nothing else.")
 @click.option("--https", is_flag=True, help="Print URLs with https.")
 def service(name: str, state_dir: Path, namespace: str, only_urls: bool, https: bool) -> None:
-    """Print where Service NAME answers: at its load balancer, its node port, or its own address on nodes alone."""
+    """Print the URLs of Service NAME.
+
+    Uses its load balancer address, else its node port, else its cluster IP, which only nodes can reach.
+    """
     layout, _ = control_plane(state_dir)
 
     async def read(client: RestClient) -> tuple[Obj, list[Obj]]:
@@ -28,7 +31,7 @@ def service(name: str, state_dir: Path, namespace: str, only_urls: bool, https: 
 
     places = places_of(*ask(layout, read))
     if not places:
-        stop(f"Service {namespace}/{name} has no address: it is headless or leads to another name")
+        stop(f"Service {namespace}/{name} has no address: it is headless or of type ExternalName")
     scheme = "https" if https else "http"
     rows = [(port, f"{scheme}://{address}") for port, address in places]
     if only_urls:
@@ -38,7 +41,9 @@ def service(name: str, state_dir: Path, namespace: str, only_urls: bool, https: 
 
 
 def places_of(found: Obj, nodes: list[Obj]) -> list[tuple[str, str]]:
-    """(port, `ADDRESS:PORT`) of each TCP port: at the load balancer, else at a node, else at the Service itself."""
+    """Returns (port name, `ADDRESS:PORT`) for each TCP port, preferring the load balancer, then a node port, then the
+    cluster IP.
+    """
     spec = found["spec"]
     balancer = ((found.get("status") or {}).get("loadBalancer") or {}).get("ingress") or ()
     outside = next((one.get("ip") or one.get("hostname") for one in balancer), None)

@@ -35,29 +35,40 @@ from skiff.ctl.printing.columns import show
 T = TypeVar("T")
 
 
-@click.group(short_help="tokens by which further nodes join")
+@click.group(short_help="Create, list and delete join tokens.")
 def token() -> None:
-    """Tokens with which other nodes join this cluster. Run this on the control plane."""
+    """Manage the bootstrap tokens with which nodes join. Run this on a control-plane node."""
 
 
 @token.command("create")
 @STATE_DIR
-@click.option("--ttl", default=None, help="Its life; 0 for no end. 24h by default, 2h with --control-plane.")
-@click.option("--usages", default=",".join(bootstrap_tokens.USAGES), show_default=True, help="What it is good for.")
-@click.option("--groups", default=manifests.BOOTSTRAPPERS, show_default=True, help="Groups of its holder.")
-@click.option("--description", default="", help="A note for people.")
-@click.option("--control-plane", "for_master", is_flag=True, help="For a further master: it may fetch the shared keys.")
+@click.option("--ttl", default=None, help="Token lifetime; 0 never expires. Default: 24h, or 2h with --control-plane.")
+@click.option("--usages", default=",".join(bootstrap_tokens.USAGES), show_default=True, help="Allowed token usages.")
+@click.option("--groups", default=manifests.BOOTSTRAPPERS, show_default=True, help="Groups it authenticates as.")
+@click.option("--description", default="", help="Description shown by `skiff token list`.")
+@click.option(
+    "--control-plane",
+    "for_control_plane",
+    is_flag=True,
+    help="Create a token for an additional control-plane node, with access to the shared keys.",
+)
 @click.option("--node-name", default="", help="Let the token obtain new certificates for this existing worker.")
 def token_create(
-    state_dir: Path, ttl: str | None, usages: str, groups: str, description: str, for_master: bool, node_name: str
+    state_dir: Path,
+    ttl: str | None,
+    usages: str,
+    groups: str,
+    description: str,
+    for_control_plane: bool,
+    node_name: str,
 ) -> None:
     """Create a token and print the command to run on a new node."""
     layout, wanted = control_plane(state_dir)
-    ttl = ttl or (shared_keys.DEFAULT_TTL if for_master else bootstrap_tokens.DEFAULT_TTL)
+    ttl = ttl or (shared_keys.DEFAULT_TTL if for_control_plane else bootstrap_tokens.DEFAULT_TTL)
     given_usages, given_groups = parse_strings(usages), parse_strings(groups)
     seconds = seconds_of("--ttl", ttl)
     if unknown := set(given_usages) - set(bootstrap_tokens.USAGES):
-        stop(f"--usages: {unknown.pop()!r} is none of {', '.join(bootstrap_tokens.USAGES)}")
+        stop(f"--usages: {unknown.pop()!r} is not one of {', '.join(bootstrap_tokens.USAGES)}")
     if bad := [name for name in given_groups if not name.startswith("system:bootstrappers:")]:
         stop(f"--groups: {bad[0]!r} does not begin with system:bootstrappers:")
     if node_name:
@@ -65,9 +76,9 @@ def token_create(
             stop(f"--node-name: {node_name!r}: {wrong[0]}")
         given_groups = (*given_groups, node_group(node_name))
     rotation = ask(layout, lambda client: unfinished(client, layout))
-    if rotation is not None and (for_master or rotation.kind == "ca"):
+    if rotation is not None and (for_control_plane or rotation.kind == "ca"):
         stop(f"a node cannot join during a key rotation; `skiff certs rotate-{rotation.kind}` completes it")
-    if for_master:
+    if for_control_plane:
         say = partial(click.echo, err=True)  # scripts capture the join command
         with workflow.lock(layout, say):
             asyncio.run(etcd_exposure.expose(layout, SystemClock(), say))
@@ -77,7 +88,7 @@ def token_create(
     made = BootstrapToken(identifier, secret, expires, given_usages, given_groups, description)
     stored: Obj = ask(layout, lambda client: client.create(SECRETS, bootstrap_tokens.secret_object(made)))
     master = ""
-    if for_master:
+    if for_control_plane:
         keys = shared_keys.SharedKeys(
             files=shared_keys.read_files(layout),
             apiserver_port=wanted.ports.apiserver,
@@ -124,19 +135,19 @@ def token_list(state_dir: Path) -> None:
 @STATE_DIR
 @click.argument("identifiers", metavar="ID…", nargs=-1, required=True)
 def token_delete(state_dir: Path, identifiers: tuple[str, ...]) -> None:
-    """Remove tokens, by their first six letters. Nodes that have joined stay."""
+    """Delete tokens by ID, the first six characters. Nodes that have already joined are not affected."""
     layout, _ = control_plane(state_dir)
     for given in identifiers:
         identifier = given.partition(".")[0]
         if not bootstrap_tokens.IDENTIFIER.fullmatch(identifier):
-            stop(f"{identifier!r} is no id of a token: six of a-z and 0-9, see `skiff token list`")
+            stop(f"{identifier!r} is not a token ID (six characters of a-z and 0-9); see `skiff token list`")
         path = f"{SECRETS}/{PREFIX}{identifier}"
         ask(layout, partial(RestClient.delete, path=path))
         click.echo(f"token {identifier} is deleted")
 
 
 def control_plane(state_dir: Path) -> tuple[Layout, ClusterSettings]:
-    """The cluster whose control plane is on this host; ends the command if there is none."""
+    """Returns this node's layout and settings. Exits unless it is a control-plane node."""
     layout = Layout.of(state_dir)
     try:
         wanted = settings.of(layout)
@@ -148,7 +159,7 @@ def control_plane(state_dir: Path) -> tuple[Layout, ClusterSettings]:
 
 
 def ask(layout: Layout, question: Callable[[RestClient], Awaitable[T]]) -> T:
-    """Queries the apiserver as admin; if it refuses, the command ends with its message."""
+    """Calls the API as administrator. Exits with the error message on failure."""
 
     async def run() -> T:
         async with RestClient(KubeConfig.load(layout.super_admin_kubeconfig), "skiff") as client:
@@ -159,13 +170,13 @@ def ask(layout: Layout, question: Callable[[RestClient], Awaitable[T]]) -> T:
     except StatusError as error:
         stop(error.message)
     except KubeConfigError as error:
-        stop(f"{error}; `skiff up` makes it")
+        stop(f"{error}; `skiff up` creates it")
     except httpx.TransportError as error:
-        stop(f"the apiserver does not answer ({error}); `skiff status` shows what runs")
+        stop(f"the apiserver does not respond ({error}); see `skiff status`")
 
 
 def seconds_of(flag: str, text: str, code: int = 1) -> float:
-    """Ends the command with `code` if the flag's value is no duration."""
+    """Returns a duration flag in seconds. Exits with `code` if it is invalid."""
     try:
         return bootstrap_tokens.parse_ttl(text)
     except ValueError as error:

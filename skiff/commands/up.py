@@ -39,7 +39,7 @@ SAMPLE = Path(__file__).parents[2] / "deploy/samples/hello.yaml"
 def _mirrors(_context: click.Context, _option: click.Parameter, given: tuple[str, ...]) -> dict[str, str]:
     for one in given:
         if "=" not in one:
-            raise click.BadParameter(f"{one!r} is not like docker.io=https://mirror.example:5000")
+            raise click.BadParameter(f"{one!r} must look like docker.io=https://mirror.example:5000")
     return dict(one.split("=", 1) for one in given)
 
 
@@ -55,8 +55,8 @@ EXTRA_CONFIG = click.option(
     "--extra-config",
     "extra",
     multiple=True,
-    metavar="SERVICE.FLAG=VALUE",
-    help="Start COMPONENT with this flag too; may be repeated. It is kept until others are given ('': none).",
+    metavar="COMPONENT.FLAG=VALUE",
+    help="Pass an extra flag to a component; may be repeated. Persists until replaced; '' removes all extra flags.",
 )
 NODE_IP = (
     "IP address of this node, or one of each IP family; it is waited for and never replaced. By default, or with "
@@ -69,27 +69,28 @@ PODS = click.option(
 )
 
 
-@click.command(short_help="create or start the cluster on this host")
+@click.command(short_help="Create or start the cluster on this host.")
 @STATE_DIR
-@click.option("--node-name", help="Name of this node; the host's name by default.")
+@click.option("--node-name", help="Name of this node. Default: the hostname.")
 @click.option("--node-ip", help=NODE_IP)
-@click.option("--service-cidr", help="Service CIDR (10.96.0.0/16), or one of each IP family.")
-@click.option("--pod-cidr", help="Pod CIDR (10.244.0.0/16), or one of each IP family.")
-@click.option("--cluster-domain", help="DNS domain of the cluster (cluster.local).")
-@click.option("--apiserver-port", type=click.IntRange(1, 65535), help="Port of the apiserver (6443).")
+@click.option("--service-cidr", help="Service CIDR, or two for dual-stack. Default: 10.96.0.0/16.")
+@click.option("--pod-cidr", help="Pod CIDR, or two for dual-stack. Default: 10.244.0.0/16.")
+@click.option("--cluster-domain", help="DNS domain of the cluster. Default: cluster.local.")
+@click.option("--apiserver-port", type=click.IntRange(1, 65535), help="Port of the apiserver. Default: 6443.")
 @click.option(
-    "--apiserver-name", "extra_names", multiple=True, help="Additional name or address for the apiserver's certificate."
+    "--apiserver-name", "extra_names", multiple=True, help="Extra DNS name or IP (SAN) for the apiserver's certificate."
 )
 @click.option("--etcd-servers", help="URLs of an external etcd cluster, comma-separated.")
 @click.option(
     "--etcd-certificates",
     type=click.Path(path_type=Path, file_okay=False, exists=True),
-    help="Directory with ca.crt, client.crt and client.key for --etcd-servers; `skiff certs store` makes one.",
+    help="Directory with ca.crt, client.crt and client.key for --etcd-servers; `skiff certs store` generates one.",
 )
 @click.option(
     "--container-runtime",
     type=click.Choice(["shim", "containerd", "docker"]),
-    help="What runs the pods: our CRI shim on containerd (shim) or on this host's Docker, or containerd's own plugin.",
+    help="Container runtime. `shim` (default): skiff's CRI shim on containerd. `docker`: the shim on this host's "
+    "Docker. `containerd`: containerd's built-in CRI plugin.",
 )
 @PODS
 @click.option(
@@ -101,13 +102,13 @@ PODS = click.option(
 @click.option(
     "--load-balancer-pool",
     metavar="ADDRESSES",
-    help="Addresses for Services of type LoadBalancer: FIRST-LAST or a CIDR, comma-separated; '' for the nodes' own.",
+    help="Addresses for Services of type LoadBalancer: FIRST-LAST or a CIDR, comma-separated; '' uses the node IPs.",
 )
 @click.option(
     "--history",
     metavar="DURATION",
-    help="Keep past states of all objects for so long (5m), for `skiffctl history` and the dashboard; takes memory. "
-    "Set it on each control-plane node; nodes that join later inherit it.",
+    help="How long to keep past versions of objects, for `skiffctl history` and the dashboard. Default: 5m; longer "
+    "uses more memory. Set it on each control-plane node; nodes that join later inherit it.",
 )
 @click.option(
     "--classic-tokens/--no-classic-tokens",
@@ -131,12 +132,16 @@ PODS = click.option(
 @click.option(
     "--accept-storage-changes",
     is_flag=True,
-    help="Start although a disk or the volumes directory is gone, because you moved the data or they are lost.",
+    help="Start even if a disk or the volumes directory is missing, because you moved the data or they are lost.",
 )
 @click.option("--wait/--no-wait", default=True, show_default=True, help="Wait until the node is Ready.")
 @click.option("--foreground", is_flag=True, help="Run the supervisor in the foreground, as the systemd unit does.")
 @click.option(
-    "--kubeconfig/--no-kubeconfig", "write_context", default=True, show_default=True, help="Write the context `skiff`."
+    "--kubeconfig/--no-kubeconfig",
+    "write_context",
+    default=True,
+    show_default=True,
+    help="Add the context `skiff` to your kubeconfig and make it current.",
 )
 def up(
     state_dir: Path,
@@ -152,9 +157,9 @@ def up(
     write_context: bool,
     **flags: Any,
 ) -> None:
-    """Start the cluster of this host, and create it if there is none.
+    """Start the cluster on this host, creating it if needed.
 
-    Its components run as separate processes under a supervisor; the command ends when the cluster is ready for use.
+    The components run in the background under a supervisor. The command returns when the cluster is ready.
     """
     clock, layout = SystemClock(), Layout.of(state_dir)
     progress = Progress(clock)
@@ -193,7 +198,7 @@ def up(
     except RpcError as error:
         stop(f"--container-runtime=docker: {error.message}")
     except KeyboardInterrupt:
-        stop("interrupted; what has started continues: `skiff status` shows it, `skiff down` stops it", 130)
+        stop("interrupted; started components keep running: see `skiff status`, or run `skiff down`", 130)
     say_what_next(write_context, layout)
 
 
@@ -211,16 +216,19 @@ def _start(run: startup.Start, etcd_certificates: Path | None, foreground: bool)
 
 
 def docker_socket(address: str) -> str | None:
-    """The socket that DOCKER_HOST names, as for the `docker` command; None for the usual one."""
+    """Returns the socket path in a DOCKER_HOST value, or None for the default.
+
+    Raises SettingsError for a remote address.
+    """
     if address and not address.startswith("unix:///"):
         raise SettingsError(
-            f"DOCKER_HOST: {address!r} is not a unix:/// address, and pods need the Docker of this host"
+            f"DOCKER_HOST: {address!r} is not a unix:/// address, and pods need a local Docker daemon"
         )
     return address.removeprefix("unix://") or None
 
 
 def decide(layout: Layout, given: dict[str, object], apiserver_port: int | None) -> ClusterSettings:
-    """The settings to use. Raises SettingsError before anything is changed."""
+    """Merges the flags into the stored settings. Raises SettingsError before anything is changed."""
     check_finished(layout)
     existing = settings.load(layout.settings)
     preflight.need_tools(bool(given.get("pods", existing is None or existing.pods)))
@@ -231,8 +239,8 @@ def decide(layout: Layout, given: dict[str, object], apiserver_port: int | None)
     if apiserver_port is not None:
         ports = msgspec.structs.replace(ports, apiserver=apiserver_port)
         changed.add("ports")
-    # A control-plane node without pods is there for other hosts to join; the recipe is for those who try things on one
-    # host.
+    # The long-lived token is for trying things out on a single host. A node without pods is meant for a multi-node
+    # cluster.
     alone = {"classic_tokens": bool(given.get("pods", True))}
     fields = {"node_name": os.uname().nodename.lower(), "ports": ports, "etcd_exposed": False, **alone, **given}
     wanted = ClusterSettings(**fields)  # type: ignore[arg-type]
@@ -256,21 +264,23 @@ def extra_flags(entries: Sequence[str]) -> dict[str, str]:
         name, equals, value = entry.partition("=")
         service, dot, flag = name.partition(".")
         if not (service and dot and flag.strip("-") and equals):
-            raise SettingsError(f"--extra-config: {entry!r} is not like apiserver.audit-log-path=/var/log/audit.log")
+            raise SettingsError(f"--extra-config: {entry!r} must look like apiserver.audit-log-path=/var/log/audit.log")
         found[f"{service}.{flag.lstrip('-')}"] = value
     return found
 
 
 def check_extra_flags(extra: Mapping[str, str], processes: Sequence[plan.Process], is_running: bool = False) -> None:
-    """Has the components check their flags before anything is changed. If the cluster `is_running`, the apiserver
-    checks all files, too: a mistake would end it for everybody. Raises SettingsError.
+    """Has the components validate their flags before anything is changed. Raises SettingsError.
+
+    If the cluster `is_running`, the apiserver also validates its configuration files, since a mistake would cause an
+    outage.
     """
     known = {process.name: process for process in processes if process.takes_extra_flags}
     if unknown := sorted({name.partition(".")[0] for name in extra} - known.keys()):
-        raise SettingsError(f"--extra-config: there is no component {unknown[0]!r}; there are: {', '.join(known)}")
+        raise SettingsError(f"--extra-config: unknown component {unknown[0]!r}; choose from: {', '.join(known)}")
     for name, process in known.items():
         if any(entry.startswith(f"{name}.") for entry in extra):
-            # With --help, a component checks the flags before it and ends. It will not run in the user's directory.
+            # With --help, a component validates the preceding flags and exits. Run it in /, as the supervisor will.
             ask = "--check" if is_running and name == "apiserver" else "--help"
             asked = subprocess.run([*process.argv, ask], capture_output=True, text=True, check=False, cwd="/")
             if asked.returncode != 0:
@@ -279,7 +289,7 @@ def check_extra_flags(extra: Mapping[str, str], processes: Sequence[plan.Process
 
 
 def kept_history(text: str) -> float:
-    """The value of --history in seconds. Tells the user what it costs. Raises SettingsError."""
+    """Returns --history in seconds, and prints its memory cost. Raises SettingsError."""
     try:
         seconds = parse_ttl(text)
     except ValueError:
@@ -287,7 +297,7 @@ def kept_history(text: str) -> float:
     if not SHORTEST_HISTORY <= seconds <= LONGEST_HISTORY:
         raise SettingsError(f"--history: {text!r} is not between 1m and 24h; 5m is the default")
     click.echo(
-        f"The datastore keeps past states for {text} at least, twice that at most: 4 MB of memory for 1000 writes."
+        f"The datastore keeps history for {text} to twice that long, using 4 MB of memory per 1000 writes."
     )
     return seconds
 

@@ -1,4 +1,4 @@
-"""`skiff upgrade`: changes a running host to this version of skiff."""
+"""`skiff upgrade`: upgrades a running node to this version of skiff."""
 
 import asyncio
 import subprocess
@@ -18,13 +18,13 @@ from skiff.cluster.supervisor import launch
 from skiff.commands.conventions import STATE_DIR, Progress, stop
 
 
-@click.command(short_help="upgrade the running components to this version, one by one")
+@click.command(short_help="Upgrade the running node to this version.")
 @STATE_DIR
 def upgrade(state_dir: Path) -> None:
-    """Upgrade this host's running components to the version of skiff that you call, one after the other.
+    """Upgrade this node's running components to this version of skiff, one at a time.
 
-    Install the new version beside the old one and run its `skiff upgrade`, on each control-plane node, then on each
-    worker. If a component does not get ready, the earlier version runs again. Pods continue meanwhile.
+    Install the new version alongside the old one and run its `skiff upgrade` on each control-plane node, then on each
+    worker. If a component does not become ready, the upgrade is rolled back. Pods keep running.
     """
     preflight.need_root("upgrading needs root")
     clock, layout = SystemClock(), Layout.of(state_dir)
@@ -32,8 +32,8 @@ def upgrade(state_dir: Path) -> None:
     try:
         wanted = settings.of(layout)
         if not launch.supervisor_pid(layout):
-            stop("nothing runs here, so there is nothing to change: `skiff up` starts this version")
-        preflight.need_tools(wanted.pods)  # a new version may use programs that the earlier one did not
+            stop("this node is not running, so there is nothing to upgrade; `skiff up` starts this version")
+        preflight.need_tools(wanted.pods)  # a new version may need additional binaries
         with workflow.lock(layout, progress.say):
             storage.check(layout)
             startup.record_node(layout)
@@ -43,14 +43,14 @@ def upgrade(state_dir: Path) -> None:
         # The earlier version restores its objects and files, which this version may have changed.
         again = ("-m", "skiff", "up", "--no-kubeconfig", "--no-wait", f"--state-dir={layout.state}")
         subprocess.run([str(error), *again], cwd="/", stdout=subprocess.DEVNULL, check=False)
-        stop("this version was not taken, for the reason above; the earlier one runs again")
+        stop("the upgrade failed (see above) and was rolled back to the previous version")
     except KeyboardInterrupt:
         stop("interrupted; run it again to complete it", 130)
-    progress.say("this host runs this version")
+    progress.say("upgrade complete")
 
 
 async def change(node: ClusterSettings, layout: Layout, clock: Clock, progress: Progress) -> None:
-    """Raises SettingsError."""
+    """Upgrades the components, the systemd unit and the recorded version. Raises SettingsError, RolledBackError."""
     if node.role == "worker":
         await versions.check_control_plane(node, layout)
     planned = plan.processes(node, layout)

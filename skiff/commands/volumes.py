@@ -29,10 +29,10 @@ from skiff.commands.restore import confirm
 from skiff.ctl.printing.columns import show
 from skiff.ctl.printing.documents import to_yaml
 
-YES = click.option("--yes", "-y", is_flag=True, help="Do not prompt.")
+YES = click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 
 
-@click.group(short_help="volumes of this node: list, undelete, purge, move")
+@click.group(short_help="List, undelete, purge and move this node's volumes.")
 def volumes() -> None:
     """Manage the data of this node's `standard` volumes."""
 

@@ -14,12 +14,15 @@ from skiff.ctl.command_line import CommandEntry, CommandGroup
 from skiff.pipes import accept_lost_readers
 
 TRACE = "SKIFFCTL_TRACE"
-#: The beginnings of the names of programs that are commands, too.
+#: Name prefixes of plugin executables.
 PLUGINS = ("skiffctl-", "kubectl-")
 
 
 def _listed() -> dict[str, CommandEntry]:
-    """`commands.txt` has `NAME[=MODULE] HELP` below the title of a section: help need not import all commands."""
+    """Parses `commands.txt`, so that --help need not import every command.
+
+    It has `NAME[=MODULE] HELP` lines below section titles.
+    """
     found, section = {}, ""
     for line in Path(__file__).with_name("commands.txt").read_text().splitlines():
         if line.startswith(" "):
@@ -32,7 +35,7 @@ def _listed() -> dict[str, CommandEntry]:
 
 
 COMMANDS = _listed()
-root = CommandGroup("skiffctl", entries=COMMANDS, help="Talk to a Kubernetes API server.", shows_connection=True)
+root = CommandGroup("skiffctl", entries=COMMANDS, help="A kubectl-compatible Kubernetes client.", shows_connection=True)
 
 
 def run(arguments: list[str]) -> int:
@@ -57,7 +60,7 @@ def run(arguments: list[str]) -> int:
         return 130
     except click.UsageError as error:
         said = error.format_message()
-        if isinstance(error, click.NoSuchOption):  # in kubectl's words
+        if isinstance(error, click.NoSuchOption):  # match kubectl's wording
             near = f" (did you mean {', '.join(error.possibilities)}?)" if error.possibilities else ""
             said = f"unknown flag: {error.option_name}{near}"
         click.echo(f"error: {said}", err=True)
@@ -74,7 +77,7 @@ def run(arguments: list[str]) -> int:
             raise
         sentences = lines(cause)
         if sentences is None:
-            sentences = [f"error: {type(cause).__name__}: {cause} (a bug of skiffctl; {TRACE}=1 shows where)"]
+            sentences = [f"error: {type(cause).__name__}: {cause} (a bug in skiffctl; {TRACE}=1 prints a traceback)"]
         for sentence in sentences:
             click.echo(sentence, err=True)
         return code

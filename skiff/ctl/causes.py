@@ -21,16 +21,16 @@ from skiff.ctl.owners import controller_of
 
 _TABLE = Path(__file__).with_suffix(".txt").read_text().partition("\n\n")[2]
 _MEANINGS = re.findall(r"^(\S.*)\n((?:  .+\n)+)", _TABLE, re.MULTILINE)
-#: For so many seconds after its end, a container counts as troubled although it runs again.
+#: A restarted container still counts as failing for this long after its last exit.
 RECENT = 600.0
 LOST = "its node may be lost"  # kubelets say why a pod is not ready, the node lifecycle controller does not
-#: Conditions that mean trouble if they are true, and those that do if they are not. Others may be either.
+#: Condition types that indicate a problem when True, and those that do when not True. Others are ambiguous.
 _BAD = re.compile("Pressure|Unavailable|Fail|Remaining|Degraded|Stalled|Conflicted")
 _GOOD = re.compile("Ready|Available|Able|Active|Established|Healthy|Synced|Accepted|Programmed|Progressing|Resolved")
-#: What a container has written may look like any cause. Only the kernel's refusal of its program is one.
+#: Container output could match any pattern, so it is stripped, except for the kernel's "exec format error".
 _WRITTEN = re.compile(r', after it wrote (?!"exec .*exec format error).*', re.DOTALL)
 _SIDECARS = ".spec.initContainers[?(@.restartPolicy=='Always')]"
-#: Kinds, and the type and path of names without which their objects cannot work.
+#: (kind, resource that it depends on, JSONPath of the reference).
 _NEEDS = (
     ("Ingress", "ingressclasses", "[?(@.ingressClassName!='nginx')].ingressClassName"),
     ("Ingress", "services", ".spec..service.name"),
@@ -43,7 +43,7 @@ _NEEDS = (
     ("RoleBinding", "clusterroles", "[?(@.kind=='ClusterRole')].name"),
     ("ClusterRoleBinding", "clusterroles", ".roleRef.name"),
 )
-#: By node and resource.
+#: Requested quantities by (node, resource name).
 Amounts = dict[tuple[str, str], Quantity]
 
 
@@ -54,17 +54,18 @@ def rank(words: str) -> int:
 
 
 def sentence(words: str, about: Mapping[str, str]) -> str:
-    """Explains a message: the cause, a semicolon, then the fix. `about` fills placeholders such as `owner`, the object
-    that the user can edit.
+    """Explains a message as "cause; fix".
+
+    `values` fills placeholders such as `owner`, the object that the user can edit.
     """
     words, about = _WRITTEN.sub("", words), {"last": "".join(_WRITTEN.findall(words)), **about}
     for pattern, text in _MEANINGS:
-        if found := re.search(pattern, words.rstrip(), re.DOTALL):  # what a probe answers may end its line
+        if found := re.search(pattern, words.rstrip(), re.DOTALL):  # probe output may end with a newline
             text, kind = " ".join(text.split()), about.get("owner", "").partition("/")[0]
             if kind == "job":
                 text = re.sub(": skiffctl set image .*", " in {owner}", text)
             if kind in ("job", "pod"):  # little of their spec can be changed
-                text = text.replace("in {owner}", "in {owner} (delete it, and create it anew)")
+                text = text.replace("in {owner}", "in {owner} (delete and recreate it)")
             return text.format_map(defaultdict(str, found.groupdict() | about))
     return re.sub(r"^\w+: ", "", words)
 
@@ -83,7 +84,7 @@ def needs(obj: Obj) -> list[tuple[str, str]]:
     if obj["kind"] == "Pod" and not re.search("persistentvolume|volume node", str(obj.get("status")).lower()):
         return []
     found = [(type_, one) for kind, type_, path in _NEEDS if kind == obj["kind"] for one in find(path, obj) if one]
-    place = obj["metadata"].get("namespace")  # references may lead to others
+    place = obj["metadata"].get("namespace")  # references may cross namespaces
     whole = [(type_, one if isinstance(one, dict) else {"name": one}) for type_, one in found]
     return [(type_, one["name"]) for type_, one in whole if one.get("namespace") in (None, place)]
 
@@ -182,7 +183,7 @@ def pod_problems(pod: Obj, warnings: Sequence[Obj], now: float) -> list[tuple[st
     # After a reboot or a restore, volumes are mounted again before the lost containers restart.
     is_waiting = any(re.match(r"\w*Unknown: ", words) for words, _ in found)
     for event in warnings:
-        # What was said before containers have started is over. Their path is like `spec.containers{web}`.
+        # Events from before the containers started are outdated. fieldPath looks like `spec.containers{web}`.
         is_current = (" probe " in event["message"]) == has_run or (event["reason"] == "FailedMount" and is_waiting)
         if event["reason"] != "FailedScheduling" and is_current:
             place = event["involvedObject"].get("fieldPath", "")[:-1].partition("{")[2]
@@ -194,7 +195,7 @@ def pod_problems(pod: Obj, warnings: Sequence[Obj], now: float) -> list[tuple[st
 
 
 def nodes_with(image: str, nodes: Sequence[Obj]) -> str:
-    """The nodes that say that they have an image."""
+    """Returns the names of the nodes whose status lists the image, comma-separated."""
     tag = "" if ":" in image.rpartition("/")[2] else ":latest"
     whole = re.compile(rf"(docker\.io/)?(library/)?{re.escape(image + tag)}")
     images = {node["metadata"]["name"]: find(".status.images[*].names[*]", node) for node in nodes}

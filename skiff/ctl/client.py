@@ -38,7 +38,7 @@ class Client(ExecAuthClient):
         for pair in self._flags.as_user_extra:
             key, _, value = pair.partition("=")
             headers[f"Impersonate-Extra-{quote(key)}"] = value
-        for number, group in enumerate(self._flags.as_group):  # the keys differ in capitals only: each is a header
+        for number, group in enumerate(self._flags.as_group):  # vary the case to repeat a header in a dict
             name = "impersonate-group"
             headers["".join(c.upper() if number >> place & 1 else c for place, c in enumerate(name))] = group
         return headers

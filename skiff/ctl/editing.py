@@ -16,12 +16,13 @@ from skiff.ctl.failures import CommandError, lines
 from skiff.ctl.manifests import documents
 from skiff.ctl.printing.documents import to_yaml
 
-_HEAD = "# Lines that begin with # are left out, and an empty file changes nothing. An error opens the file again.\n#\n"
+_HEAD = "# Lines beginning with # are ignored, and an empty file aborts the edit. An error reopens this file.\n#\n"
 
 
 async def edit_object(before: Obj, use: Callable[[Obj], Awaitable[Any]]) -> None:
-    """Opens an object in $EDITOR and passes the result to `use`. If that fails, the editor reopens with the error above
-    the text.
+    """Opens an object in $EDITOR and passes the result to `submit`.
+
+    If that fails, reopens the editor with the error on top.
     """
     text, remark = to_yaml(before), ""
     while True:

@@ -1,4 +1,4 @@
-"""Error messages in kubectl's words, so that scripts that search for them continue to work."""
+"""Formats errors exactly as kubectl does, so that scripts that match on them keep working."""
 
 import click
 import httpx
@@ -23,8 +23,8 @@ class AlreadyReportedError(Exception):
 class ErrorCollector:
     """Collects per-object errors so that a command continues with the next object.
 
-    `with session.failures:` prints and suppresses an error; `with failures.at(place):` also names the manifest. After
-    the command, `end` raises `AlreadyReportedError` if there was any.
+    `with session.failures:` prints and suppresses an error; `with failures.at(source):` also names the manifest. After
+    the command, `raise_if_failed` raises `AlreadyReportedError` if there was any.
     """
 
     met, place = False, ""
@@ -110,5 +110,5 @@ def transport_line(error: httpx.TransportError) -> str:
     if isinstance(error, httpx.ConnectError) and is_refused and "certificate" not in str(error).lower():
         return f"The connection to the server {place} was refused - did you specify the right host or port?"
     if isinstance(error, httpx.TimeoutException):
-        return f"Unable to connect to the server: {place} did not answer in time"
+        return f"Unable to connect to the server: {place} timed out"
     return f"Unable to connect to the server: {place}: {str(error) or type(error).__name__}"

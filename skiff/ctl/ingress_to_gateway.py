@@ -28,8 +28,9 @@ Place = tuple[str, str, str]  # host, path, and the path's type in a route
 
 
 class SourceIngress:
-    """An Ingress being converted. `left` holds annotations without an equivalent; `comments` lists other differences
-    and manual steps.
+    """An Ingress being converted.
+
+    `unconverted` holds annotations without an equivalent; `comments` lists other differences and manual steps.
     """
 
     def __init__(self, ingress: Obj) -> None:
@@ -82,7 +83,7 @@ class SourceIngress:
         made: Obj = {"matches": [match], "backendRefs": refs}
         if self.wishes.is_protected:
             guards = ", ".join(sorted(key for key, value in self.annotations.items() if restricts_access(key, value)))
-            self.comments.append(f"requests get status 500: add backendRefs when something else does what {guards} did")
+            self.comments.append(f"requests get status 500: add backendRefs once you have a replacement for {guards}")
             del made["backendRefs"]
         if (cors := asked.cors) is not None:
             lists = {"allowOrigins": cors.origins, "allowMethods": cors.methods, "allowHeaders": cors.headers}
@@ -100,7 +101,7 @@ class SourceIngress:
         elif target:
             rewrite["path"] = {"type": "ReplaceFullPath", "replaceFullPath": target}
         if re.search(r"[][(){}|^$\\]|\.\*", path) and self.annotations.get(f"{nginx.PREFIX}use-regex") != "false":
-            self.comments.append(f"only some implementations of Gateways know regular expressions such as path {path}")
+            self.comments.append(f"only some Gateway implementations support regular expressions such as path {path}")
             match["path"] = {"type": "RegularExpression", "value": f"(?i){path}.*"}
         if rewrite:
             made["filters"] = [*made.get("filters", ()), {"type": "URLRewrite", "urlRewrite": rewrite}]
@@ -157,12 +158,13 @@ def migrate(objects: Collection[Obj], gateway: Obj, gateway_class: str) -> tuple
         documents += [grant] if at["namespace"] != gateway["namespace"] and grant not in documents else []
     documents += _routes(rules, gateway, listeners)
     for one in sources:
-        one.comments += [f"annotation {name} has no equal: {one.annotations[name][:80]!r}" for name in sorted(one.left)]
+        for name in sorted(one.left):
+            one.comments.append(f"annotation {name} has no equivalent: {one.annotations[name][:80]!r}")
     return documents, [f"{one.namespace}/{one.name}: {text}" for one in sources for text in dict.fromkeys(one.comments)]
 
 
 def _listeners(sources: Collection[SourceIngress], here: str) -> dict[str, Obj]:
-    """By host; that for http by "http:"."""
+    """Returns the HTTPS listeners by host, and the HTTP listener under the key "http:"."""
     users = sorted({one.namespace for one in sources})
     wanted = {"key": "kubernetes.io/metadata.name", "operator": "In", "values": users}
     chosen = {"from": "Selector", "selector": {"matchExpressions": [wanted]}} if users != [here] else {"from": "Same"}
@@ -210,7 +212,7 @@ def _routes(
 
 
 def _nearest(host: str, among: Collection[str]) -> str | None:
-    """The most specific of them that covers a host."""
+    """Returns the most specific pattern that matches the host."""
     return next((one for one in (host, f"*.{host.partition('.')[2]}", "") if one in among), None)
 
 

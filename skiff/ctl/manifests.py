@@ -61,7 +61,7 @@ def _kustomized(folder: str) -> str:
             if built.returncode:
                 raise CommandError(built.stderr.strip())
             return built.stdout
-    raise CommandError("-k needs the program kustomize or kubectl; install one of them")
+    raise CommandError("-k needs kustomize or kubectl; install one of them")
 
 
 def _texts(name: str, recursive: bool) -> Iterator[tuple[str, str]]:
@@ -82,10 +82,10 @@ def _texts(name: str, recursive: bool) -> Iterator[tuple[str, str]]:
 
 
 def documents(text: str, source: str) -> list[Any]:
-    """The documents in YAML or JSON; parses YAML like Kubernetes (times stay text)."""
+    """Parses a YAML or JSON stream as Kubernetes does: timestamps stay strings. Raises CommandError."""
     found, start = [], 0
     with suppress(ValueError):  # the rest may be YAML in flow style
-        while space := _BEFORE_OBJECT.match(text, start):  # jq writes one after the other
+        while space := _BEFORE_OBJECT.match(text, start):  # concatenated JSON, as jq writes it
             value, start = json.JSONDecoder().raw_decode(text, space.end())
             found.append(value)
     if not text[start:].strip():
@@ -99,7 +99,7 @@ def documents(text: str, source: str) -> list[Any]:
             found.append(yaml_body.parse(part.encode())[0])
         except BodySyntaxError as error:
             message = str(error)
-            if line := re.search(r"line (\d+)", message):  # of the document; people need that of the file
+            if line := re.search(r"line (\d+)", message):  # make the line number relative to the file
                 message = message.replace(line[0], "line " + str(int(line[1]) + text.count("\n", 0, start)), 1)
             raise CommandError(f"error parsing {source}: {message}") from None
     return found
@@ -107,7 +107,7 @@ def documents(text: str, source: str) -> list[Any]:
 
 def items(document: Any, source: str) -> list[dict[str, Any]]:
     if not isinstance(document, dict):
-        raise CommandError(f"error parsing {source}: a document is no object")
+        raise CommandError(f"error parsing {source}: a document is not an object")
     if str(document.get("kind", "")).endswith("List") and isinstance(document.get("items"), list):
         return [one for item in document["items"] for one in items(item, source)]
     for key in ("apiVersion", "kind"):

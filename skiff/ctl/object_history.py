@@ -1,7 +1,7 @@
-"""Past states: which revision a time means, and all versions of one object that the store still has.
+"""Maps times to revisions, and reads past versions of an object.
 
-The server lists any state since the last compaction, with the user's ordinary rights. `/revisions` tells which revision
-belongs to which time; only skiff's apiserver has it, but revisions themselves work with every server.
+Any state since the last compaction can be listed with ordinary permissions. Only skiff's apiserver has `/revisions`,
+which maps times to revisions; explicit revisions work with any server.
 """
 
 import contextlib
@@ -28,12 +28,12 @@ async def revision_times(session: Session) -> RevisionTimes:
     except StatusError as error:
         if error.code not in (403, 404):
             raise
-        raise CommandError("this server does not say which revision belongs to a time: give --at a revision") from None
+        raise CommandError("this server cannot map times to revisions; pass a revision to --at") from None
     return [(float(time), int(revision)) for time, revision in response["marks"]]
 
 
 async def revision_at(session: Session, text: str) -> str:
-    """The revision that `-5m`, `14:05`, `2026-01-31T14:05:00Z` or a revision itself means. Raises CommandError."""
+    """Resolves `-5m`, `14:05`, `2026-01-31T14:05:00Z` or a revision number to a revision. Raises CommandError."""
     if text.isdigit():
         return text
     wanted = time_of(text, session.now())
@@ -41,12 +41,12 @@ async def revision_at(session: Session, text: str) -> str:
     place = bisect_right([time for time, _ in known], wanted) - 1
     if place < 0:
         begin = timestamps.format(known[0][0])
-        raise CommandError(f"the store's history begins at {begin}: `skiff up --history` keeps more")
+        raise CommandError(f"the datastore's history begins at {begin}: `skiff up --history` keeps more")
     return str(known[place][1])
 
 
 async def time_at(session: Session, revision: str) -> float:
-    """About when a revision was the newest; now if this user may not know."""
+    """Returns the approximate time of a revision, or the current time if `/revisions` is unavailable."""
     try:
         known = await revision_times(session)
     except CommandError:
@@ -65,7 +65,7 @@ def time_of(text: str, now: float) -> float:
         try:
             found_date = datetime.fromisoformat(text)
         except ValueError:
-            raise CommandError(f"--at: {text!r} is no time: write it like 2026-01-31T14:05:00Z") from None
+            raise CommandError(f"--at: {text!r} is not a time; use the format 2026-01-31T14:05:00Z") from None
         return (found_date if found_date.tzinfo else found_date.replace(tzinfo=UTC)).timestamp()
     return now - abs(seconds(text))
 
@@ -76,7 +76,10 @@ def exact_revision_params(revision: str) -> dict[str, str]:
 
 
 async def version_at(session: Session, target: ObjectTarget, revision: str) -> Obj | None:
-    """The object as it was, None if there was none. Raises StatusError 410 for a revision that is not kept any more."""
+    """Returns the object at a revision, or None if it did not exist.
+
+    Raises StatusError 410 if the revision was compacted.
+    """
     params = {"fieldSelector": f"metadata.name={target.name}", **exact_revision_params(revision)}
     return next(iter(items_of(await session.client.get(target.path.rpartition("/")[0], params), target.type)), None)
 
@@ -110,13 +113,13 @@ async def changes(session: Session, target: ObjectTarget) -> AsyncIterator[tuple
 async def _remembered(
     session: Session, target: ObjectTarget, present: Obj | None, since: str = "1"
 ) -> list[tuple[str, Obj]]:
-    """The latest changes, the oldest first, from the server's memory: also of objects that were soon deleted."""
+    """Returns the object's recent events from the server's watch cache, oldest first. Includes short-lived objects."""
     query = {"fieldSelector": f"metadata.name={target.name}", "resourceVersion": since, "timeoutSeconds": "1"}
     found: list[tuple[str, Obj]] = []
     with contextlib.suppress(StatusError):  # some may list objects, but not watch them
         async for event in session.client.watch(target.path.rpartition("/")[0], query):
             obj = json.loads(event.object)
-            if event.type == "ERROR":  # `too old resource version: 1 (250)` says from where on it remembers
+            if event.type == "ERROR":  # `too old resource version: 1 (250)` names the oldest cached one
                 first = re.search(r"\((\d+)\)$", obj["message"])
                 return await _remembered(session, target, present, first[1]) if first and first[1] != since else []
             found.append((event.type, obj))
@@ -126,7 +129,7 @@ async def _remembered(
 
 
 async def _deletion(session: Session, target: ObjectTarget) -> list[tuple[str, Obj]]:
-    """That of an object that is gone for longer; empty if it never was there at a mark."""
+    """Finds an older DELETED event by bisection. Empty if the object existed at none of the recorded revisions."""
     gone = 0
     for _, there in reversed(await revision_times(session)):
         found = await version_at(session, target, str(there))

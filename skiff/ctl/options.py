@@ -15,12 +15,15 @@ from skiff.ctl.printing.formats import FORMATS, printer
 
 
 def _how(ctx: click.Context, option: click.Parameter, value: Any) -> None:
-    """What is read before -o, and for all printers."""
+    """Stores an eagerly parsed option in the context, for -o and the printers."""
     ctx.meta[str(option.name)] = value
 
 
 def _format(ctx: click.Context, option: click.Parameter, value: str) -> str:
-    """`--template=X` stands for the X of `-o go-template=X`. Raises Failure before a command changes anything."""
+    """Folds `--template=X` into `-o go-template=X`, and validates the format before anything is changed.
+
+    Raises CommandError.
+    """
     if template := ctx.meta["template"]:
         value = f"{value or 'go-template'}={template}"
     printer(value)
@@ -38,7 +41,7 @@ def names(type_: str = "") -> Callable[[click.Context, click.Parameter, str], li
     def complete(ctx: click.Context, argument: click.Parameter, begun: str) -> list[str]:
         from skiff.ctl.__main__ import run
 
-        os.environ.pop("_SKIFFCTL_COMPLETE", None)  # or this run would only complete words, too
+        os.environ.pop("_SKIFFCTL_COMPLETE", None)  # otherwise the nested run would also do completion
         kind = type_ or next(iter(ctx.params.get(str(argument.name)) or ()), "")
         place = ctx.params.get("namespace") or ctx.find_root().params.get("namespace") or ""
         words = ["get", kind, f"-n={place}"] if kind else ["api-resources"]
@@ -51,7 +54,10 @@ def names(type_: str = "") -> Callable[[click.Context, click.Parameter, str], li
 
 
 def _bare(words: str, bare: str, about: str) -> tuple[Option]:
-    """An option and its values, as `true=client` if one stands for another; alone, the option stands for `bare`."""
+    """Builds a choice option from "--NAME DEFAULT CHOICE...", where `a=b` maps a to b.
+
+    Without a value, it means `flag_value`.
+    """
     name, usual, *others = words.split()
     meanings = dict(word.partition("=")[::2] for word in (usual, *others))
     more: dict[str, Any] = {"type": click.Choice(list(meanings), case_sensitive=False), "flag_value": bare}
@@ -66,62 +72,71 @@ _SHARED: dict[str, tuple[click.Parameter, ...]] = {
             ["-f", "--filename"],
             multiple=True,
             callback=split_commas,
-            help="File, folder, URL, or - for standard input.",
+            help="Manifest file, directory or URL; - for stdin.",
         ),
-        Option(["-k", "--kustomize"], default="", help="A folder for kustomize, which must be installed."),
-        Option(["-R", "--recursive"], is_flag=True, help="Folders within folders too."),
+        Option(["-k", "--kustomize"], default="", help="Kustomization directory; requires kustomize or kubectl."),
+        Option(["-R", "--recursive"], is_flag=True, help="Process the directories of -f recursively."),
     ),
-    "selector": (Option(["-l", "--selector"], default="", help="Only objects with these labels."),),
-    "field-selector": (Option(["--field-selector"], default="", help="Only objects whose fields are so."),),
-    "everywhere": (Option(["-A", "--all-namespaces", "everywhere"], is_flag=True, help="In all namespaces."),),
-    "subresource": (Option(["--subresource"], default="", help="status, scale or another."),),
-    "local": (Option(["--local"], is_flag=True, help="Change only what is printed, without asking a server."),),
-    "all": (Option(["--all", "all_"], is_flag=True, help="All objects of the type."),),
+    "selector": (Option(["-l", "--selector"], default="", help="Label selector, such as app=web."),),
+    "field-selector": (Option(["--field-selector"], default="", help="Field selector, such as status.phase=Running."),),
+    "everywhere": (Option(["-A", "--all-namespaces", "everywhere"], is_flag=True, help="Include all namespaces."),),
+    "subresource": (Option(["--subresource"], default="", help="Subresource to use, such as status or scale."),),
+    "local": (Option(["--local"], is_flag=True, help="Print the result without contacting the server."),),
+    "all": (Option(["--all", "all_"], is_flag=True, help="Select all objects of the given type."),),
     "output": (
-        Option(["-o", "--output"], default="", metavar="FORMAT", callback=_format, help=f"One of {FORMATS}."),
-        Option(["--template"], default="", is_eager=True, expose_value=False, callback=_how, help="For -o."),
+        Option(["-o", "--output"], default="", metavar="FORMAT", callback=_format, help=f"Output format: {FORMATS}."),
+        Option(
+            ["--template"],
+            default="",
+            is_eager=True,
+            expose_value=False,
+            callback=_how,
+            help="Template for -o go-template or -o jsonpath.",
+        ),
         *(
             Option([word], is_flag=True, is_eager=True, expose_value=False, callback=_how, default=usual, help=about)
             for word, usual, about in (
-                ("--show-managed-fields", False, "Keep metadata.managedFields."),
-                ("--allow-missing-template-keys/--no-missing", True, "Templates may name what objects lack."),
+                ("--show-managed-fields", False, "Include metadata.managedFields in the output."),
+                ("--allow-missing-template-keys/--no-missing", True, "Ignore missing fields in templates."),
             )
         ),
     ),
-    "no-headers": (Option(["--no-headers"], is_flag=True, help="Leave the headings out."),),
+    "no-headers": (Option(["--no-headers"], is_flag=True, help="Do not print column headers."),),
     "dry-run": _bare(
         "--dry-run none client server true=client false=none",
         "client",
-        "client: only print; server: let the server check, and keep nothing.",
+        "client: only print the result. server: send the request without persisting it.",
     ),
-    "manager": (Option(["--field-manager"], default="", help="Name under which fields are owned."),),
+    "manager": (Option(["--field-manager"], default="", help="Manager name for tracking field ownership."),),
     "validate": _bare(
         "--validate strict=Strict warn=Warn ignore=Ignore true=Strict false=Ignore",
         "strict",
-        "What to do about unknown fields.",
+        "Field validation: reject (strict), warn about or ignore unknown fields.",
     ),
-    "save-config": (Option(["--save-config"], is_flag=True, help="Remember the object for a later apply."),),
+    "save-config": (Option(["--save-config"], is_flag=True, help="Save the configuration for a later `apply`."),),
     "cascade": _bare(
         "--cascade background=Background foreground=Foreground orphan=Orphan true=Background false=Orphan",
         "background",
-        "What becomes of the objects that deleted ones own; orphan keeps them.",
+        "How to delete dependents, such as a ReplicaSet's pods; orphan keeps them.",
     ),
-    "timeout": (Option(["--timeout"], default="0s", help="How long to wait; 0s: as long as it takes."),),
-    "grace-period": (Option(["--grace-period"], type=int, default=-1, help="Seconds pods get to end; -1: their own."),),
-    "ignore-not-found": (Option(["--ignore-not-found"], is_flag=True, help="What is missing is no error."),),
-    "container": (Option(["-c", "--container"], default="", help="Which container."),),
+    "timeout": (Option(["--timeout"], default="0s", help="How long to wait; 0s means no timeout."),),
+    "grace-period": (
+        Option(["--grace-period"], type=int, default=-1, help="Seconds for graceful termination; -1 uses the default."),
+    ),
+    "ignore-not-found": (Option(["--ignore-not-found"], is_flag=True, help="Succeed if an object is not found."),),
+    "container": (Option(["-c", "--container"], default="", help="Container name."),),
     "streams": (
-        Option(["-i", "--stdin"], is_flag=True, help="Pass standard input on."),
-        Option(["-t", "--tty"], is_flag=True, help="Standard input is a terminal."),
-        Option(["-q", "--quiet"], is_flag=True, help="Only what the process prints."),
+        Option(["-i", "--stdin"], is_flag=True, help="Pass stdin to the container."),
+        Option(["-t", "--tty"], is_flag=True, help="Allocate a TTY."),
+        Option(["-q", "--quiet"], is_flag=True, help="Only print output from the container."),
     ),
     "data": (
-        Option(["--from-literal"], multiple=True, help="KEY=VALUE."),
-        Option(["--from-file"], multiple=True, callback=split_commas, help="[KEY=]FILE, or a folder of files."),
-        Option(["--from-env-file"], multiple=True, callback=split_commas, help="File of KEY=VALUE lines."),
+        Option(["--from-literal"], multiple=True, help="Add an entry, as KEY=VALUE."),
+        Option(["--from-file"], multiple=True, callback=split_commas, help="Add [KEY=]FILE, or a directory's files."),
+        Option(["--from-env-file"], multiple=True, callback=split_commas, help="Add a file's KEY=VALUE lines."),
     ),
 }
-#: What all commands that make one object have.
+#: The options shared by all commands that create one object.
 CREATE_OPTIONS = "output dry-run manager validate save-config"
 
 
@@ -150,6 +165,6 @@ def command(
 def group(
     name: str, options: str, entries: Mapping[str, CommandEntry] | None = None
 ) -> Callable[[Callable[..., Any]], CommandGroup]:
-    """Declares a command that has others below it; `entries` are imported only when they are used."""
+    """Declares a command with subcommands. `entries` are imported lazily."""
     made = partial(CommandGroup, name, entries=entries, invoke_without_command=True)
     return lambda function: made(callback=function, params=_params(function, options), help=function.__doc__)

@@ -1,4 +1,4 @@
-"""Which object controls which. Pure."""
+"""Helpers for controller owner references. Pure."""
 
 from apimachinery import Obj
 

@@ -28,7 +28,7 @@ def selector_of(obj: dict[str, Any]) -> str:
 
 
 async def pods_of(session: Session, target: ObjectTarget) -> list[dict[str, Any]]:
-    """The pod itself, or the pods of a workload or service, best first."""
+    """Returns the pod itself, or the pods of a workload or Service with running and ready ones first."""
     if target.type.plural == "pods":
         return await list_objects(session, target)
     obj = await session.client.get(target.path)
@@ -58,7 +58,7 @@ def containers(pod: dict[str, Any]) -> dict[str, dict[str, Any]]:
 
 
 def container_named(pod: dict[str, Any], name: str, quiet: bool = False) -> str:
-    """The requested container. Says which one it is if there was a choice. Raises CommandError."""
+    """Returns `name`, or the pod's default container with a notice if there are several. Raises CommandError."""
     spec = pod.get("spec") or {}
     if name:
         if name not in containers(pod):

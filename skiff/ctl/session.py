@@ -1,4 +1,4 @@
-"""What commands work with: the configuration from the flags, a client, the server's resources, a namespace."""
+"""The per-command session: kubeconfig with flag overrides, REST client, discovery and namespace."""
 
 import os
 import re
@@ -65,7 +65,7 @@ def seconds(text: str) -> float:
     try:
         return float(text) if re.fullmatch(r"-?\d+(\.\d+)?", text) else parse_duration(text)
     except ValueError:
-        raise click.UsageError(f"{text!r} is no duration: write it like 90s or 1m30s") from None
+        raise click.UsageError(f"{text!r} is not a duration; use a value like 90s or 1m30s") from None
 
 
 def kubeconfig_paths(flags: Flags) -> list[Path]:
@@ -78,7 +78,7 @@ def kubeconfig_paths(flags: Flags) -> list[Path]:
 
 
 def merged_document(flags: Flags) -> dict[str, Any]:
-    """All kubeconfig files as one: for equal names the first one counts. Only the file of --kubeconfig has to exist."""
+    """Merges all kubeconfig files; the first entry with a given name wins. Only the --kubeconfig file must exist."""
     merged: dict[str, Any] = {}
     for path in kubeconfig_paths(flags):
         if flags.kubeconfig and not path.exists():
@@ -100,7 +100,7 @@ def merged_document(flags: Flags) -> dict[str, Any]:
 
 
 class Session:
-    """One run of one command. `config`, `client` and the catalog are created at their first use."""
+    """The state of one command invocation. The kubeconfig, client and REST mapper are created lazily."""
 
     def __init__(self, flags: Flags) -> None:
         self.flags = flags
@@ -133,7 +133,7 @@ class Session:
             if os.environ.get("KUBERNETES_SERVICE_HOST"):
                 return KubeConfig.in_cluster()
             looked = ", ".join(map(str, kubeconfig_paths(flags)))
-            advice = "set $KUBECONFIG or use --kubeconfig; `skiff dev` starts a cluster to try things on"
+            advice = "set $KUBECONFIG or use --kubeconfig; `skiff dev` starts a temporary cluster"
             raise KubeConfigError(f"there is no kubeconfig at {looked}; {advice}")
         path = kubeconfig_paths(flags)[0]
         if flags.cluster or flags.user:

@@ -97,7 +97,7 @@ async def open_websocket(session: Session, path: str, *protocols: Subprotocol) -
             max_size=_MAX_MESSAGE,
             proxy=config.proxy,
             compression=None,
-            ping_timeout=None,  # pings and their answers wait behind data that a slow reader has not taken yet
+            ping_timeout=None,  # pings and pongs queue behind data that a slow reader has not consumed
         ) as socket:
             stage = "the stream failed"
             try:
@@ -107,7 +107,7 @@ async def open_websocket(session: Session, path: str, *protocols: Subprotocol) -
                 raise
     except InvalidStatus as refused:
         if refused.response.status_code == 401:
-            await client.fresh(config)  # the next connection has better ones
+            await client.fresh(config)  # refresh the credentials for the next connection
         raise error_from_response(refused.response.status_code, bytes(refused.response.body or b"")) from None
     except (WebSocketException, OSError) as error:
         raise CommandError(f"{stage}: {error}") from None
@@ -169,12 +169,15 @@ def exit_code(status: Obj) -> tuple[int, str]:
                 code = str(cause.get("message") or "")
                 if code.isdigit():
                     return int(code), f"command terminated with exit code {code}"
-    return 1, str(status.get("message") or "the command failed and the server did not say why")
+    return 1, str(status.get("message") or "the command failed with no message from the server")
 
 
 @contextlib.contextmanager
 def _raw_terminal(wanted: bool) -> Iterator[None]:
-    """Passes on single keys, including ^C. Does nothing if standard input is not a terminal."""
+    """Puts the terminal in raw mode, so that single keys, including ^C, are forwarded.
+
+    Does nothing if stdin is not a TTY.
+    """
     if not wanted or not sys.stdin.isatty():
         yield
         return

@@ -1,4 +1,6 @@
-"""What the arguments of a command name, such as `pods,svc`, `pod/x` or files: finds, lists, watches and changes it."""
+"""Resolves command arguments such as `pods,svc`, `pod/x` or -f files to objects, and lists, watches and patches
+them.
+"""
 
 import json
 from collections.abc import AsyncIterator, Mapping, Sequence
@@ -20,7 +22,7 @@ from skiff.ctl.session import Session
 
 CHUNK = 500
 _PAUSE = 0.5
-#: What a busy or restarting server answers, or a proxy in its place.
+#: Status codes of a busy or restarting server, or of a proxy in front of it.
 _TRANSIENT_CODES = (429, 502, 503, 504)
 
 
@@ -56,7 +58,7 @@ def parse(words: Sequence[str], catalog: RESTMapper, namespace: str, default_typ
         raise CommandError("resource name may not be empty")
     if not words:
         raise CommandError(
-            "You must specify the type of resource to get. See 'skiffctl api-resources' for the types there are."
+            "You must specify the type of resource to get. See 'skiffctl api-resources' for the supported types."
         )
 
     def target(type_: Resource, name: str = "") -> ObjectTarget:
@@ -188,7 +190,7 @@ async def at(session: Session, obj: Obj, is_new: bool = False) -> ObjectTarget:
             f"'--namespace={own}' to perform this operation."
         )
     if not metadata.get("name") and not is_new:
-        raise CommandError(f"a {type_.kind} has no metadata.name; only create makes one, from generateName")
+        raise CommandError(f"a {type_.kind} has no metadata.name; generateName only works with `create`")
     place = (own or session.namespace) if type_.namespaced else ""
     return ObjectTarget(type_, place, str(metadata.get("name") or ""))
 
@@ -203,7 +205,7 @@ async def resolve_targets(session: Session, given: Mapping[str, Any], may_be_non
     """Returns the targets named by manifests or arguments. A target without a name means all objects of its type."""
     if given.get("filename") or given.get("kustomize"):
         if given.get("words"):
-            raise CommandError(f"files and names do not go together: {given['words'][0]}; each file needs its own -f")
+            raise CommandError(f"cannot combine files and names: {given['words'][0]}; each file needs its own -f")
         found = []
         for place, obj in manifests(session, given, may_be_none):
             with session.failures.at(place):
@@ -234,7 +236,7 @@ async def select_targets(session: Session, given: Mapping[str, Any], may_be_none
 
 
 async def fetch_selected(session: Session, given: Mapping[str, Any]) -> AsyncIterator[tuple[ObjectTarget, Obj]]:
-    """The chosen objects, or their --subresource, as the server has them; with --local as the files have them."""
+    """Yields the selected objects, or their --subresource, from the server; with --local, from the files."""
     if not given.get("local"):
         for one in await select_targets(session, given, may_be_none=True):
             target = one.below(given.get("subresource", ""))
@@ -242,7 +244,7 @@ async def fetch_selected(session: Session, given: Mapping[str, Any]) -> AsyncIte
                 yield target, target.seen or await session.client.get(target.path)
         return
     if not given["filename"] and not given["kustomize"]:
-        raise CommandError("--local needs files, by -f or -k")
+        raise CommandError("--local requires -f or -k")
     for _, obj in manifests(session, given):
         group, _, version = obj["apiVersion"].rpartition("/")
         type_ = Resource(group, version, "", obj["kind"], False, ())
@@ -281,7 +283,7 @@ async def versions(session: Session, target: ObjectTarget) -> AsyncIterator[Obj 
                 yield None if kind == "DELETED" else obj
         except (httpx.TransportError, StatusError) as error:
             if isinstance(error, StatusError) and error.code not in _TRANSIENT_CODES and listing is None:
-                raise  # who may list but not watch goes on, by lists
+                raise  # a user who may list but not watch falls back to polling
             await session.clock.sleep(_PAUSE)
 
 

@@ -42,7 +42,7 @@ def strategic_patch(original: Obj, modified: Obj, current: Obj, node: SchemaNode
     for key, value in modified.items():
         field = field_of(node, key)
         have, before = current.get(key), original.get(key)
-        if value is None:  # nobody may set this field; in a merge patch, kubectl says so once
+        if value is None:  # null clears the field; in a merge patch, kubectl sends it only once
             if have is not None and (type(node) is not SchemaNode or original.get(key, have) is not None):
                 patch[key] = None
         elif isinstance(value, dict) and isinstance(have, dict) and "replace" not in field.strategies:
@@ -94,13 +94,13 @@ def _list(key: str, before: list[Any], value: list[Any], have: list[Any], field:
     order = [one[merge_key] for one in have if one[merge_key] in names]
     if not changes and order == [one[merge_key] for one in value]:
         return {}
-    if any(number for _, number in earlier | wanted):  # a patch cannot say which of two with one key it means
+    if any(number for _, number in earlier | wanted):  # a patch cannot address elements with duplicate keys
         theirs = [one for place, one in known.items() if place not in earlier and place not in wanted]
         return {key: [{"$patch": "replace"}, *value, *theirs]}
     return {f"$setElementOrder/{key}": [{merge_key: one[merge_key]} for one in value], key: changes}
 
 
 def _by_key(elements: list[Obj], merge_key: str) -> dict[tuple[Any, int], Obj]:
-    """By key, and by how many before have the same: port 53 may be there for UDP and for TCP."""
+    """Indexes elements by (merge key, occurrence), since keys can repeat: port 53 may be listed for UDP and TCP."""
     keys = [one[merge_key] for one in elements]
     return {(key, keys[:place].count(key)): elements[place] for place, key in enumerate(keys)}

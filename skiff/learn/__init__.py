@@ -1,4 +1,4 @@
-"""`skiffctl learn`: exercises in a real cluster that check themselves.
+"""`skiffctl learn`: self-checking exercises in a real cluster.
 
-`lesson.py` reads a lesson's folder, `environment.py` plays it in a cluster, `lessons/` has those of the course.
+`lesson.py` loads a lesson's directory, `environment.py` runs it in a cluster, and `lessons/` holds the course.
 """

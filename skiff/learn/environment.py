@@ -21,10 +21,10 @@ from kubeclient.objects import ObjectClient, ObjectRefused
 from skiff.learn.lesson import InvalidLessonError, Lesson
 from skiff.testing.cluster import Cluster, ClusterError, Obj
 
-#: Makes the ServiceAccount of strangers, with the rights of a namespace's administrator.
+#: Creates the ServiceAccount for third-party lessons, with admin permissions in one namespace.
 UNTRUSTED_LESSON_RBAC = Path(__file__).with_name("stranger.yaml")
 REMOVAL_SECONDS = 120
-#: What a cluster with containers needs before a rehearsal looks at it.
+#: How long a lesson test waits for a cluster with real containers before checking it.
 SETTLE_SECONDS = 5
 
 
@@ -60,7 +60,7 @@ class KubeconfigCluster(Cluster):
     def _call(self, method: str, /, **arguments: Any) -> Any:
         call = getattr(self._objects, method, None)
         if call is None:
-            raise LessonError(f"{method}: only the clusters of tests can do this")
+            raise LessonError(f"{method}: only supported by test clusters")
         try:
             return self._runner.run(call(**arguments))
         except StatusError as error:
@@ -84,7 +84,7 @@ class LessonEnvironment:
     def __init__(self, lesson: Lesson, kubeconfig: Obj, is_trusted: bool) -> None:
         self.lesson = lesson
         self.namespace = f"learn-{lesson.folder.name}"
-        #: With the learner's rights.
+        #: A client with the learner's permissions.
         self.own = KubeconfigCluster(kubeconfig, self.namespace)
         self._is_trusted = is_trusted
 
@@ -96,7 +96,7 @@ class LessonEnvironment:
         return self.own if self._is_trusted else self.own.limited()
 
     def make_namespace(self) -> None:
-        # Pods that this level refuses could take over their node, and so the cluster.
+        # Pods that violate `baseline` could take over their node, and so the cluster.
         labels = {} if self._is_trusted else {"pod-security.kubernetes.io/enforce": "baseline"}
         metadata = {"name": self.namespace, "labels": labels}
         self.own.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata})
@@ -112,7 +112,7 @@ class LessonEnvironment:
             self.play(commands.read_text())
 
     def play(self, commands: str) -> None:
-        """Runs commands as somebody types them in the namespace. Without kubectl, skiffctl takes its place."""
+        """Runs shell commands against the lesson's namespace. Uses skiffctl if kubectl is not installed."""
         with tempfile.TemporaryDirectory() as name:
             directory = Path(name)
             (directory / "kubeconfig").write_text(json.dumps(self.cluster.document))
@@ -130,14 +130,14 @@ class LessonEnvironment:
     def close(self, is_rehearsal: bool = False) -> None:
         """Runs the lesson's cleanup commands, deletes its namespace, and waits until it is gone."""
         there = self.own.get(namespace := f"namespace/{self.namespace}")
-        # A stranger's rights have gone with the namespace.
+        # An untrusted lesson's permissions were deleted with the namespace.
         if (there or self._is_trusted) and (commands := self.lesson.commands("Tidy up")):
             try:
                 self.play(commands)
-            except InvalidLessonError as error:  # a learner who lacks a right for it must still get out of the lesson
+            except InvalidLessonError as error:  # a learner without that permission must still be able to quit
                 if is_rehearsal:
                     raise
-                click.echo(f"Warning: something may be left of {error}", err=True)
+                click.echo(f"Warning: cleanup may be incomplete in {error}", err=True)
         if there:
             self.own.delete(namespace)
             self.own.wait(namespace, "deleted", REMOVAL_SECONDS)
@@ -146,7 +146,7 @@ class LessonEnvironment:
         """Tests a lesson. Raises `InvalidLessonError` if its check passes right after setup, or fails after the
         solution.
 
-        `tested` is the test cluster, if any, whose clock can be advanced.
+        The clock of `test_cluster`, if given, is advanced instead of sleeping.
         """
 
         def rest(seconds: int) -> None:
@@ -159,7 +159,7 @@ class LessonEnvironment:
         self.open()
         rest(0)
         if not self.lesson.judge(self.cluster)[1]:
-            raise InvalidLessonError(f"{self.namespace}: the check is content before anybody has done anything")
+            raise InvalidLessonError(f"{self.namespace}: the check passes before the solution is applied")
         self.play(self.lesson.commands("Solution"))
         for seconds in (0, 20, 100):  # the last one for back-offs, and what controllers do every minute
             rest(seconds)

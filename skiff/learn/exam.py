@@ -10,11 +10,11 @@ from component_base.rng import seeded
 from skiff.learn.lesson import LESSONS_DIRECTORY, Lesson, course
 
 TASKS = 17
-#: What CNCF asks for in its exams CKA and CKAD.
+#: The passing score of the CKA and CKAD exams.
 PASSED_PERCENT = 66
-#: A change is heard of at about the time of its request.
+#: A change and a request at most this far apart count as one action.
 LATE_SECONDS = 2
-#: Pauses worth a word.
+#: Longer pauses are mentioned in the report.
 PAUSE_SECONDS = 120
 #: Steps that the report shows of each task.
 SHOWN = 25
@@ -22,7 +22,7 @@ SHOWN = 25
 #: A line of the log: the time `at`, and either a task that the learner has opened (`show`), a request (`verb`, `about`,
 #: `status`), or a change (`about`, `namespace`, `object`, `change`). `about` is a resource such as `deployments`.
 Line = Mapping[str, Any]
-#: What the learner has done: when, for which task, and in words. What was tried is before the colon.
+#: A learner's action: (time, task, description). The description names the subject before its colon.
 Step = tuple[float, str, str]
 
 
@@ -68,18 +68,21 @@ def steps(log: Iterable[Line], tasks: Iterable[str]) -> Iterator[Step]:
             place = line["namespace"].removeprefix("learn-")
             yield at, place if place in tasks else shown, f"{line['object']}: {line['change']}"
         elif line["status"] >= 400:
-            yield at, shown, f"{line['verb']} {about}: refused ({line['status']})"
+            yield at, shown, f"{line['verb']} {about}: rejected ({line['status']})"
         elif not any(one["about"] == about and abs(one["at"] - at) < LATE_SECONDS for one in changes):
             yield at, shown, f"{line['verb']} {about}"
 
 
 def report(tasks: Mapping[str, int], missing: Mapping[str, list[str]], log: Iterable[Line], end: float) -> str:
-    """The points, and for each task what is missing, what was done, and where time went. `missing` is by task."""
+    """Returns the final report: the score, and each task's unmet goals, actions and time spent.
+
+    `missing` is keyed by task.
+    """
     done = sorted(steps(log, tasks))
     ends = [*(at for at, _, _ in done[1:]), end]
     points = sum(worth for name, worth in tasks.items() if not missing[name])
     percent = round(100 * points / sum(tasks.values()))
-    told = [f"{points} of {sum(tasks.values())} points: {percent} %. CKA and CKAD ask for {PASSED_PERCENT} %."]
+    told = [f"{points} of {sum(tasks.values())} points: {percent} %. CKA and CKAD require {PASSED_PERCENT} %."]
     for number, (name, worth) in enumerate(tasks.items(), 1):
         own = [(after - at, at, text) for (at, task, text), after in zip(done, ends, strict=True) if task == name]
         mark, got = ("✗", f"0 of {worth}") if missing[name] else ("✓", worth)

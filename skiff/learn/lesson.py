@@ -25,7 +25,7 @@ def course() -> Mapping[str, Any]:
 
 
 class InvalidLessonError(ValueError):
-    """Something is wrong with a lesson; the text tells its author what."""
+    """A lesson is invalid. The message is for its author."""
 
 
 @dataclass(frozen=True)
@@ -40,12 +40,12 @@ class Lesson:
     def read(cls, folder: Path) -> "Lesson":
         """Loads a lesson from its directory. Raises `InvalidLessonError`."""
         if not (folder / "lesson.md").exists():
-            raise InvalidLessonError(f"{folder} is no lesson: it has no lesson.md")
+            raise InvalidLessonError(f"{folder} is not a lesson: it has no lesson.md")
         head, *parts = (folder / "lesson.md").read_text().split("\n## ")
         title, _, task = head.removeprefix("# ").partition("\n")
         named = {name: text.strip() for name, _, text in (part.partition("\n") for part in parts)}
         if lacking := {"Look", "Hints", "Solution"} - named.keys():
-            raise InvalidLessonError(f"{folder / 'lesson.md'} has no part ## {min(lacking)}")
+            raise InvalidLessonError(f"{folder / 'lesson.md'} has no section ## {min(lacking)}")
         return cls(folder, title, task.strip(), named)
 
     @property
@@ -84,5 +84,5 @@ class Lesson:
             runpy.run_path(str(self.folder / "check.py"), {"cluster": cluster, "goal": goal, "need": need})
         except (ClusterError, LookupError, TypeError, AttributeError, ValueError) as error:
             if not missing:
-                missing.append(f"Everything is there that the check looks at ({type(error).__name__}: {error}).")
+                missing.append(f"All objects and fields that the check reads exist ({type(error).__name__}: {error}).")
         return reached, missing

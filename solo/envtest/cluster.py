@@ -15,7 +15,7 @@ from component_base.tasks import spawn
 from etcd_raft.store.machine import StoreMachine
 from serving import component_flags
 from serving.http_server import HttpsServer
-from solo import bootstrap_cache as keeping
+from solo import bootstrap_cache
 from solo.bootstrap_cache import BootstrapCache
 from solo.clock import ClusterClock
 from solo.control_plane import ControlPlane, freeze_gc
@@ -24,10 +24,10 @@ from solo.store import STORE, fill
 
 #: Says what runs besides the apiserver: `controllers=none|all|NAME,NAME…,nodes=N`.
 COMPONENTS_VARIABLE = "SKIFF_ENVTEST"
-#: Upstream's envtest has no controllers, and its users expect that nobody changes their objects. These two only remove
-#: what nobody misses.
+#: Upstream's envtest runs no controllers, so its users expect their objects to stay unchanged. These two only clean up
+#: after deletions.
 CONTROLLERS = ("namespace-controller", "garbage-collector-controller")
-#: These kept objects depend on flags, or on the presence of nodes.
+#: These cached objects depend on flags, or on the presence of nodes.
 _OF_FLAGS = tuple(
     f"/registry/{name}/".encode() for name in ("services", "servicecidrs", "ipaddresses", "storageclasses")
 )
@@ -47,11 +47,11 @@ async def serve(
 ) -> None:
     """Starts the apiserver and the selected components, and returns once clients are served.
 
-    `folder` must be a private directory. Raises SystemExit for an invalid flag.
+    `directory` must be private. Raises SystemExit for an invalid flag.
     """
     controllers, nodes = parse_components(os.environ.get(COMPONENTS_VARIABLE, ""))
     plane = ControlPlane(folder, clock)
-    objects = [item for item in keeping.restore(kept) if not item[0].startswith(_OF_FLAGS)]
+    objects = [item for item in bootstrap_cache.restore(kept) if not item[0].startswith(_OF_FLAGS)]
     given = _options(plane, flags)
     values = given.values
     logs.setup("apiserver", values["v"], values["logging-format"])
@@ -61,9 +61,9 @@ async def serve(
         port = listen(address, given.port)
     except OSError as error:
         fail(options.PROGRAM, str(error))
-    port.listen()  # envtest, which looks every 0.1 s, then waits for the answer
+    port.listen()  # envtest polls every 0.1 s; now its request waits instead of failing
     if not machine.applied_index:
-        fill(machine, keeping.with_timestamps(objects, clock.now()))
+        fill(machine, bootstrap_cache.with_timestamps(objects, clock.now()))
     has_objects = bool(machine.applied_index)
     app = await plane.start_apiserver(given, given.port, has_objects)
     server = partial(HttpsServer, clock=clock, any_certificate=True, streams=component_flags.streams(values))

@@ -14,12 +14,12 @@ from typing import NoReturn
 from solo.__main__ import speed_up_imports
 from solo.envtest.program import peer
 
-#: The first test needs the processor more than this process does.
+#: Imports are delayed, since the first test needs the CPU more.
 IMPORT_AFTER, STAY_SECONDS = 1.0, 15.0
 
 
 def serve(number: int) -> NoReturn:
-    """Forks a cluster for each connection to the listening socket `number`."""
+    """Forks a cluster for each connection to the listening socket."""
     os.setsid()
     os.chdir("/")
     nowhere = os.open(os.devnull, os.O_RDWR)
@@ -27,7 +27,7 @@ def serve(number: int) -> NoReturn:
         os.dup2(nowhere, output)
     os.closerange(3, number)
     os.closerange(number + 1, 1 << 20)
-    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel removes clusters that have ended
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel reaps exited clusters
     import_cache = speed_up_imports()
     from solo.envtest import process
 

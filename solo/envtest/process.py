@@ -22,7 +22,7 @@ from solo.store import SingleMember, start_datastore
 
 
 def run(program: socket.socket, keeper: Keeper) -> None:
-    """Runs the control plane and never returns. `program` is the connection from the `etcd` stub."""
+    """Runs the control plane and never returns. `stub` is the connection from the `etcd` stub."""
     loop = ClusterLoop()
     asyncio.set_event_loop(loop)
     loop.run_until_complete(_run(loop, program, keeper))

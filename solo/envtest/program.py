@@ -13,7 +13,7 @@ import time
 from _socket import AF_UNIX, SCM_RIGHTS, SHUT_WR, SO_PEERCRED, SOCK_SEQPACKET, SOL_SOCKET, socket
 from contextlib import suppress
 
-#: How a cluster has ended, as exit statuses. After AGAIN, another process has to continue; NOBODY has taken the flags.
+#: Exit statuses. RESTART: another process must take over. NO_LISTENER: no process accepted the flags.
 ASKED, FAILED, AGAIN, NOBODY = range(4)
 
 
@@ -24,20 +24,20 @@ def main(packages: str, program: str, *flags: str) -> int:
 
     tests = process_descriptor(number)
     if os.getsid(0) not in (os.getsid(number), os.getpid()):
-        return FAILED  # The tests have ended already: this parent is the system's, which takes over such processes.
+        return FAILED  # The tests have already exited, and this process was reparented.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     found = re.search(r"--?(?:etcd-servers|listen-client-urls)[=\0][^\0,]*(:\d+)", "\0".join(flags))
-    store = found[1] if found else ":2379"  # As ports do, the names of these sockets belong to the network namespace.
+    store = found[1] if found else ":2379"  # Abstract socket names are per network namespace, like ports.
     if program.endswith("kube-apiserver"):
         for _ in range(100):  # Java's kube-api-test starts both at once
             if (status := hand_over(store, flags, tests)) != NOBODY:
                 break
             time.sleep(0.05)
         else:
-            sys.stderr.write("kube-apiserver: --etcd-servers: there is no `etcd` of the same folder at this address\n")
+            sys.stderr.write("kube-apiserver: --etcd-servers: no `etcd` from `skiff envtest` listens at this address\n")
         return status
     apiservers = listen(store)  # stays open while one process follows another
-    # There is another origin after each `skiff envtest`, which writes the programs again, and in each container.
+    # Each run of `skiff envtest`, which rewrites the stubs, and each container gets its own fork server.
     seen, tries = os.stat(program), 0
     origin = f"{os.stat('/proc/self/ns/mnt').st_ino}-{seen.st_dev}-{seen.st_ino}-{seen.st_mtime_ns}"
     while (status := hand_over(origin, flags, tests, apiservers.fileno())) in (AGAIN, NOBODY) and tries < 5:

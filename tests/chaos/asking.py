@@ -70,7 +70,7 @@ def run_again_and_again(command: Sequence[str]) -> None:
 
 
 def asked(log: Path) -> list[tuple[float, bool]]:
-    """When each question began, and whether it was answered; in order."""
+    """Returns the start time and success of each request, in order."""
     lines = log.read_text().rpartition("\n")[0].splitlines()
     return sorted((float(began), answered == "1") for began, answered in (line.split() for line in lines))
 

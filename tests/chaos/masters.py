@@ -1,4 +1,4 @@
-"""Masters lose services, their power, their network and their majority. Part of `make chaos-lab`."""
+"""Control-plane nodes lose components, power, network and quorum. Part of `make chaos-lab`."""
 
 from __future__ import annotations
 

@@ -31,7 +31,7 @@ def started_again(cluster: Cluster, before: dict[str, int]) -> set[str]:
 def test_doctor_finds_this_host_and_its_cluster_fit(cluster: Cluster) -> None:
     shown = eventually(lambda: cluster.skiff("doctor").stdout, "doctor finds nothing that is necessary missing")
     assert "ok    containerd:" in shown
-    assert f"ok    address of this node: {NODE_IP}\n" in shown
+    assert f"ok    node IP: {NODE_IP}\n" in shown
     assert "ok    kubelet: ready" in shown
     assert "FAIL" not in shown
 
@@ -40,7 +40,7 @@ def test_logs_of_a_service_and_of_none(cluster: Cluster) -> None:
     assert "registered node e2e" in cluster.skiff("logs", "kubelet", "--lines=100000").stdout
     wrong = cluster.skiff("logs", "nothing", check=False)
     assert wrong.returncode == 1
-    assert "no log of 'nothing'; there are: apiserver" in wrong.stderr
+    assert "no log for 'nothing'; available: apiserver" in wrong.stderr
 
 
 def test_certificates_are_renewed_while_the_cluster_runs(cluster: Cluster, newest: Kubectl) -> None:
@@ -49,7 +49,7 @@ def test_certificates_are_renewed_while_the_cluster_runs(cluster: Cluster, newes
     old = cluster.pids()
     renewed = cluster.skiff("certs", "renew").stdout
     assert "apiserver" in renewed.split()
-    assert "Started again with theirs: controller_manager, scheduler, kubelet, kube_proxy, cluster_dns." in renewed
+    assert "Restarted with new certificates: controller_manager, scheduler, kubelet, kube_proxy, cluster_dns." in renewed
     assert (cluster.folder / "pki" / "apiserver.crt").read_bytes() != before
     stay = {"etcd", "apiserver", "containerd", "cri_shim"}
     eventually(lambda: started_again(cluster, old) == old.keys() - stay, "all others are ready again")

@@ -137,7 +137,7 @@ def node_is_ready(kubectl: Kubectl, name: str) -> bool:
 @pytest.mark.parametrize(
     ("flags", "sentence"),
     [
-        ({"--ca-hash": "sha256:" + "0" * 64}, "another cluster responds there"),
+        ({"--ca-hash": "sha256:" + "0" * 64}, "this is another cluster"),
         ({"--token": "aaaaaa.0123456789abcdef"}, "it is wrong or has expired"),
         ({"--token": "short"}, "not of the form abcdef.0123456789abcdef"),
         ({"--server": "https://10.89.77.1:1"}, "no apiserver responds at https://10.89.77.1:1"),

@@ -76,7 +76,7 @@ def test_a_pod_is_looked_at_and_worked_in(skiffctl: Run, namespace: str, tmp_pat
     assert skiffctl("exec", "box", "--", "cat", f"/tmp/{tmp_path.name}/file", "/tmp/there").stdout == "content" * 2
     assert "Status:           Running" in skiffctl("describe", "pod", "box").stdout
     eventually(lambda: "Scheduled" in skiffctl("describe", "pod", "box").stdout, "the event is told")
-    assert "No trouble found" in skiffctl("why", "box").stdout
+    assert "No problems found" in skiffctl("why", "box").stdout
     assert skiffctl("label", "pod/box", "tier=front").stdout == "pod/box labeled\n"
     assert skiffctl("get", "pods", "-l", "tier=front", "-o", "jsonpath={.items[*].metadata.name}").stdout == "box"
     assert skiffctl("delete", "pod", "box", "--now").stdout == f'pod "box" deleted from {namespace} namespace\n'

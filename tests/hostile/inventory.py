@@ -59,7 +59,7 @@ GUARDED = {
     "apiserver/__main__.py": (1, "apiserver-api"),
     "cluster_dns/__main__.py": (1, "cluster_dns-metrics"),
     "cluster_dns/server.py": (1, "cluster_dns-tcp"),
-    "component_base/http2/host.py": (2, "etcd-peers"),
+    "component_base/http2/server.py": (2, "etcd-peers"),
     "component_base/listening/listener.py": (1, "cri_shim-streaming"),
     "cri_shim/__main__.py": (1, "etcd-metrics"),
     "cri_shim/streaming/server.py": (1, "cri_shim-streaming"),
@@ -83,7 +83,7 @@ GUARDED = {
 UNGUARDED = {
     "cluster_dns/forward.py": (1, "a client's socket, connected to one resolver"),
     "cluster_dns/server.py": (1, "UDP, with limits of its own: cluster_dns-udp"),
-    "component_base/http2/host.py": (1, "unix sockets with mode 0600"),
+    "component_base/http2/server.py": (1, "unix sockets with mode 0600"),
     "component_base/listening/listener.py": (1, "the guarded listener itself"),
     "kube_proxy/http/tls.py": (1, "a private unix socket for HAProxy"),
     "kube_proxy/policies/announcements.py": (1, "a private unix socket for the kubelet"),

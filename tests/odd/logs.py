@@ -7,8 +7,8 @@ from collections.abc import Iterator
 
 _BEGIN = re.compile(r"^\S*T\S+Z (?:DEBUG|INFO|WARNING|ERROR|CRITICAL)\s|^\[\w+\] ")
 _WRONG = re.compile(
-    r"Traceback \(most|in a way nobody expected|shape is not what this service reads|never retrieved|never awaited"
-    r"|an error it did not expect|^\S+ CRITICAL|exited with code [1-9]|killed by signal|RuntimeWarning|^\w*Error: ",
+    r"Traceback \(most|with an unexpected error|shape is not what this service reads|never retrieved|never awaited"
+    r"|an unhandled exception|^\S+ CRITICAL|exited with code [1-9]|killed by signal|RuntimeWarning|^\w*Error: ",
     re.MULTILINE,
 )
 _FRAME = re.compile(r'^\s*File "(?:.*/)?((?:\w+/)+\w+\.py)", line (\d+), in (\S+)', re.MULTILINE)

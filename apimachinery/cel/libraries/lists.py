@@ -33,7 +33,7 @@ def _extreme(name: str, preferred: int, values: list[Any]) -> Any:
     return found
 
 
-#: How two elements are added, and the sum of none.
+#: Element type -> (addition, zero value).
 _SUMS: dict[type, tuple[Callable[[Any, Any], Any], Any]] = {
     int: (lambda one, other: to_int(one + other), 0),
     UInt: (lambda one, other: to_uint(int(one) + int(other)), UInt(0)),

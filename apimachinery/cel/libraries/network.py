@@ -68,7 +68,7 @@ def parse_ip(text: str) -> IP:
 def parse_cidr(text: str) -> CIDR:
     try:
         if not text.rpartition("/")[2].isdigit():
-            raise ValueError(f"{text!r} has no length of a prefix")
+            raise ValueError(f"{text!r} has no prefix length")
         interface = ipaddress.ip_interface(text)
     except ValueError as error:
         raise CelError(f"network address parse error during conversion from string: {error}") from None

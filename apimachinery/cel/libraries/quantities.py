@@ -64,7 +64,7 @@ def _quantities() -> None:
 
 
 def _sum(run: Callable[[Amount, Amount], Amount], one: Quantity, given: Quantity | int) -> Quantity:
-    """It has the finer scale of the two; that of a zero does not count."""
+    """Adds or subtracts quantities. The result has the finer scale of the two; a zero's scale is ignored."""
     other = given if isinstance(given, Quantity) else Quantity(Amount.of(given))
     scales = (each.scale for each in (one, other) if each.amount or each.scale == -math.inf)
     return Quantity(run(one.amount, other.amount), min(scales, default=one.scale))

@@ -15,7 +15,7 @@ from apimachinery.cel.values import INT_MAX, INT_MIN, UINT_MAX, KeyedList, UInt,
 from component_base.flags import parse_boolean
 
 STANDARD = Library()
-#: Longer lists are refused: upstream's cost model does not count joining two lists.
+#: Longer lists are rejected: upstream's cost model does not count joining two lists.
 MAX_LIST_LENGTH = 1_000_000
 
 

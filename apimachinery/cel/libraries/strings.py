@@ -11,7 +11,7 @@ from apimachinery.cel.regex import compiled
 from apimachinery.fields import ESCAPES
 
 STRINGS = Library()
-#: Longer results are refused: upstream's cost model does not count the size of results.
+#: Longer results are rejected: upstream's cost model does not count the size of results.
 MAX_STRING_LENGTH = 10_000_000
 _ASCII_LOWER = str.maketrans("ABCDEFGHIJKLMNOPQRSTUVWXYZ", "abcdefghijklmnopqrstuvwxyz")
 _ASCII_UPPER = {value: key for key, value in _ASCII_LOWER.items()}

@@ -28,7 +28,7 @@ SYSCTLS = {
 }
 SELINUX_TYPES = {"": 0, "container_t": 0, "container_init_t": 0, "container_kvm_t": 0, "container_engine_t": 31}
 APPARMOR_ANNOTATION = "container.apparmor.security.beta.kubernetes.io/"
-#: Types of profiles, for AppArmor and seccomp.
+#: Allowed AppArmor and seccomp profile types.
 HARMLESS = frozenset({"", "RuntimeDefault", "Localhost"})
 
 

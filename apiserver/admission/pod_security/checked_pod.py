@@ -13,7 +13,7 @@ class Violation(NamedTuple):
     detail: str
 
 
-#: What is wrong in a container or security context; empty if all is well.
+#: Returns the forbidden values in a container or securityContext, if any.
 Faults = Callable[[Mapping[str, Any]], Collection[str]]
 
 
@@ -32,15 +32,15 @@ class CheckedPod:
         self.on_windows = minor >= 25 and (self.spec.get("os") or {}).get("name") == "windows"
 
     def names(self, fault: Callable[[Mapping[str, Any]], object]) -> list[str]:
-        """The names of the containers for which `fault` is true."""
+        """Returns the names of the containers that match `predicate`."""
         return [one["name"] for one in self.containers if fault(one)]
 
     def using(self, faults: Faults) -> tuple[list[str], list[str]]:
-        """Returns the names of the containers for which `faults` finds forbidden values, and those values, sorted."""
+        """Returns the names of the containers that have forbidden values, and those values, sorted."""
         return self.names(faults), sorted({fault for one in self.containers for fault in faults(one)})
 
     def setters(self, faults: Faults) -> tuple[str, list[str]]:
-        """Returns where `faults` finds forbidden securityContext values (pod, containers or both), and those values."""
+        """Returns what sets forbidden securityContext values (pod, containers or both), and those values."""
         own, (names, others) = faults(self.security), self.using(lambda one: faults(context(one)))
         who = [*(["pod"] if own else []), *([containers(names)] if names else [])]
         return " and ".join(who), sorted({*own, *others})

@@ -25,18 +25,18 @@ from kinds.resources import require
 from serving.config_file import StrictConfig, decode
 from serving.version import VERSION
 
-#: Keys in the audit log.
+#: Audit annotation keys.
 ENFORCED, VIOLATIONS = "pod-security.kubernetes.io/enforce-policy", "pod-security.kubernetes.io/audit-violations"
 EXEMPT = "pod-security.kubernetes.io/exempt"
 _REQUEST = ("request_operation", "resource", "subresource")
 _evaluations = Counter(
     "pod_security_evaluations_total",
-    "Pods and templates that standards allow or deny; auditing and warning count only what they deny",
+    "Number of Pod Security evaluations; the audit and warn modes count only violations",
     ("decision", "policy_level", "policy_version", "mode", *_REQUEST),
 )
 _exemptions = Counter("pod_security_exemptions_total", "Pods and templates of exempt users or namespaces", _REQUEST)
 MAX_PODS_CHECKED = 3000  # how many pods of a namespace are checked when its labels change
-#: where a kind keeps the template of its pods
+#: Path of the pod template in each workload resource.
 TEMPLATES: Mapping[tuple[str, str], tuple[str, ...]] = {
     (CORE, "podtemplates"): ("template",),
     (CORE, "replicationcontrollers"): ("spec", "template"),
@@ -52,7 +52,7 @@ TEMPLATES: Mapping[tuple[str, str], tuple[str, ...]] = {
 class PodSecurity(Plugin):
     handles = frozenset({(CORE, "namespaces"), (CORE, "pods"), *TEMPLATES})
 
-    #: Those through which containers, or what they may do, can change.
+    #: The subresources that can change containers or their privileges.
     subresources = frozenset({"", "ephemeralcontainers", "resize"})
 
     def __init__(self, parts: PluginDependencies) -> None:
@@ -170,9 +170,9 @@ def violation_message(pod: Obj, standard: LevelVersion) -> str:
 def _count(request: AdmissionRequest, decision: str, mode: str, standard: LevelVersion) -> None:
     level, _, version = str(standard).partition(":")
     if level == "privileged":
-        version = "latest"  # it is the same in all
+        version = "latest"  # privileged is the same in every version
     elif int(VERSION["minor"]) < standard.minor < LATEST:
-        version = "future"  # labels can name any number, and each would be a series of its own
+        version = "future"  # limits metric cardinality: labels can name any version
     _evaluations.add(decision, level, version, mode, *_about(request))
 
 
@@ -250,7 +250,7 @@ class PodSecurityConfiguration(StrictConfig, frozen=True):
 
     apiVersion: str
     kind: str
-    #: What holds where a namespace lacks the label that ends with the key.
+    #: Defaults for missing namespace labels, keyed by label suffix.
     defaults: Mapping[DefaultKey, str] = MappingProxyType({})
     exemptions: Exemptions = Exemptions()
 

@@ -93,9 +93,7 @@ def bindings(
     answers: AuthorizerCache,
     namespace: Obj | None = None,
 ) -> CelVariables:
-    """Builds the CEL variables for a request. `seen` is the resource version to which `obj` and `old`
-    were converted.
-    """
+    """Builds the CEL variables for a request. `obj` and `old` are in the API version of `matched_resource`."""
 
     def account_user(namespace: str, name: str) -> User:
         return User(username(namespace, name), (*group_names(namespace), AUTHENTICATED))

@@ -48,17 +48,16 @@ class MutatingPolicy(CompiledPolicy):
         return expressions, mutations
 
     def matches(self, known: CelVariables) -> bool:
-        """Evaluates the match conditions. Raises `MutationError`, or `Undecided` if an authorization decision is
-        missing.
-        """
+        """Evaluates the match conditions. Raises `MutationError` or `DecisionNeededError`."""
         match = self.conditions.evaluate(known, fail=self.fails)
         if match.error:
             raise MutationError(match.error)
         return match.matches
 
     def made(self, index: int, known: CelVariables) -> Any:
-        """Evaluates the mutation at `index` to a JSON patch or apply configuration. Raises `MutationError` or
-        `Undecided`.
+        """Evaluates the mutation at `index` to a JSON patch or apply configuration.
+
+        Raises `MutationError` or `DecisionNeededError`.
         """
         expressions, mutations = self._programs
         expression, budget = mutations[index], Budget()

@@ -42,7 +42,7 @@ class AuthorRights(Plugin):
             raise errors.invalid(GROUP, request.info.kind, request.new["metadata"].get("name") or "", [problem])
 
     async def _policy(self, user: User, spec: Obj, before: Obj) -> str:
-        """The right that the author of a policy lacks, "" if none."""
+        """Returns a denial message if the policy's author may not read its paramKind, otherwise ""."""
         kind = spec.get("paramKind")
         if not kind or same(kind, before.get("paramKind")):
             return ""
@@ -54,7 +54,7 @@ class AuthorRights(Plugin):
         return f'user {shown(user)} must have "get" permission on all objects of the referenced paramKind ({named})'
 
     async def _binding(self, request: AdmissionRequest, spec: Obj, before: Obj) -> str:
-        """Like `_policy`, for the right to read the parameter that the binding names, or to list those it selects."""
+        """Returns a denial message if the binding's author may not get or list its paramRef, otherwise ""."""
         reference = spec.get("paramRef")
         if not reference or (
             spec["policyName"] == before.get("policyName") and same(reference, before.get("paramRef"))
@@ -78,8 +78,9 @@ class AuthorRights(Plugin):
         return f'user {who} does not have "{verb}" permission on the object referenced by paramRef'
 
     def _resource(self, kind: Obj) -> tuple[tuple[str, str, str], str]:
-        """Group, version and plural of a paramKind, and an error if it cannot be resolved; the author then needs the
-        right for any resource.
+        """Returns (group, version, plural) of a paramKind, and an error message or "".
+
+        Unresolved parts are wildcards, so the author then needs permission on all resources.
         """
         named = f"paramKind &{{{kind.get('apiVersion') or ''} {kind.get('kind') or ''}}}"
         try:

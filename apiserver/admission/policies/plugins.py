@@ -23,7 +23,7 @@ class _Policies(Plugin):
         self.listeners = self._store.listeners
 
     def _compiled(self, obj: Obj) -> Any:
-        """The policy."""
+        """Returns the compiled form of a policy object. Implemented by subclasses."""
 
 
 class ValidatingPolicies(_Policies):

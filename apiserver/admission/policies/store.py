@@ -102,9 +102,7 @@ P = TypeVar("P", bound=CompiledPolicy)
 
 @dataclass(frozen=True, slots=True)
 class Invocation(Generic[P]):
-    """One evaluation of a policy with a binding and an optional parameter object; `problem` is a
-    configuration error.
-    """
+    """One evaluation of a policy with a binding and an optional parameter object."""
 
     policy: P
     binding: PolicyBinding | None
@@ -118,7 +116,7 @@ class _BindingError(Exception):
 
 
 class PolicyStore(Generic[P]):
-    """An index of the admission policies of the resource `plural` and their bindings. `make` compiles a policy."""
+    """An index of the admission policies of the resource `plural` and their bindings."""
 
     def __init__(self, objects: Objects, catalog: Catalog, plural: str, make: Callable[[Obj], P]) -> None:
         self.objects = objects

@@ -30,7 +30,7 @@ log = logging.getLogger(__name__)
 LONGEST_MESSAGE = 5 * 1024
 LONGEST_ANNOTATION = 10 * 1024
 FAILURES = "validation.policy.admission.k8s.io/validation_failure"
-#: So many are in the annotation, which makes about 10 KB.
+#: Keeps the audit annotation at about 10 KB.
 MAX_AUDITED_FAILURES = 50
 _CODES = {"Forbidden": 403, "Unauthorized": 401, "RequestEntityTooLarge": 413}
 
@@ -62,7 +62,7 @@ class ValidatingPolicy(CompiledPolicy):
     def judge(self, known: CelVariables) -> PolicyResult:
         """Evaluates the policy's match conditions, validations and audit annotations.
 
-        May raise `Undecided`; the caller then fetches the authorization decision and calls again.
+        May raise `DecisionNeededError`; the caller then fetches the authorization decision and calls again.
         """
         if self.conditions:
             match = self.conditions.evaluate(known, fail=self.fails)
@@ -176,7 +176,7 @@ async def validate(store: PolicyStore[ValidatingPolicy], authorizer: Authorizer,
 def _act(
     invocation: Invocation[ValidatingPolicy], verdict: PolicyResult, request: AdmissionRequest, audited: list[Obj]
 ) -> list[tuple[Invocation[ValidatingPolicy], PolicyDecision]]:
-    """Warns as the binding says, and adds to what is `audited`; returns the decisions that deny the request."""
+    """Applies the binding's actions: adds warnings, appends to `audited`, and returns the denials."""
     binding = invocation.binding
     assert binding is not None
     denials = []

@@ -45,7 +45,7 @@ class ClaimMapper:
         if self._username is not None:
             if found := _run_for_text(self._username, seen):
                 return found
-            raise InvalidTokenError("oidc: the expression for the username gives an empty one")
+            raise InvalidTokenError("oidc: the username expression returned an empty string")
         wanted = self._mappings.username
         name = _text(claims, wanted.claim)
         if wanted.claim == "email" and claims.get("email_verified", True) is not True:
@@ -91,7 +91,7 @@ def _check(rules: Sequence[tuple[Program, str]], seen: Claims) -> None:
 
 
 def _texts(found: Any, source: str) -> list[str]:
-    """A text or a list of them."""
+    """Normalizes None, a string or a list of strings to a list. Raises InvalidTokenError for other values."""
     listed = [] if found is None else found if isinstance(found, list) else [found]
     if not all(isinstance(one, str) for one in listed):
         raise InvalidTokenError(f"oidc: {source} must be a string or a list of strings")
@@ -103,7 +103,7 @@ def _text(claims: Claims, name: str) -> str:
     if not name:
         return ""
     if name not in claims or not isinstance(found := claims[name], str | None):
-        raise InvalidTokenError(f"oidc: the claim {name} is missing, or no string")
+        raise InvalidTokenError(f"oidc: the claim {name} is missing or not a string")
     return found or ""
 
 

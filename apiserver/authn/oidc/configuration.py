@@ -75,13 +75,13 @@ def _check_choice(claim: str, expression: str, is_condition: bool = False) -> No
 
 def _reject_duplicates(field: str, values: Sequence[str]) -> None:
     if len(set(values)) < len(values):
-        raise ValueError(f"{field} has the same twice")
+        raise ValueError(f"{field} contains duplicates")
 
 
 class Issuer(StrictConfig, frozen=True, kw_only=True):
     url: Url
     discoveryURL: UrlOrNone = ""
-    #: PEM; empty: the system's.
+    #: CA bundle as PEM; empty to use the system trust store.
     certificateAuthority: str = ""
     audiences: Annotated[tuple[Text, ...], Meta(min_length=1)]
     audienceMatchPolicy: Literal["", "MatchAny"] = ""
@@ -152,7 +152,8 @@ class ClaimRule(StrictConfig, frozen=True):
 
     def __post_init__(self) -> None:
         _check_choice(self.claim, self.expression, is_condition=True)
-        if self.message if self.claim else self.requiredValue or not self.expression:
+        is_invalid = self.message if self.claim else (self.requiredValue or not self.expression)
+        if is_invalid:
             raise ValueError("a rule has a claim with requiredValue, or an expression with message")
 
 
@@ -187,7 +188,7 @@ class AnonymousPath(StrictConfig, frozen=True):
 
 class Anonymous(StrictConfig, frozen=True):
     enabled: bool = False
-    #: Empty: everywhere.
+    #: Paths that allow anonymous requests; empty means all.
     conditions: tuple[AnonymousPath, ...] = ()
 
     def __post_init__(self) -> None:

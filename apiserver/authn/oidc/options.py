@@ -61,7 +61,7 @@ class OidcAuthenticator:
         """Replaces the issuers. Raises ValueError for an invalid file, and keeps the earlier issuers."""
         found = configuration.parse(content, self._own)
         if found.anonymous != self.anonymous:
-            raise ValueError("anonymous: it changes only when the apiserver starts again")
+            raise ValueError("anonymous: changing this field requires an apiserver restart")
         unused, self._replaced, self._members = self._replaced, self._members, self._made(found)
         for one in unused:
             await one.close()
@@ -72,7 +72,7 @@ class OidcAuthenticator:
 
 
 def _file_of(values: Values) -> bytes:
-    """What the flags `--oidc-*` say, as a file of --authentication-config."""
+    """Converts the `--oidc-*` flags to a serialized AuthenticationConfiguration."""
     url, client = values["oidc-issuer-url"], values["oidc-client-id"]
     if not url or not client:
         raise ValueError("it and --oidc-client-id must be specified together when any --oidc-* is set")

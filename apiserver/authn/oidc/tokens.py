@@ -67,7 +67,7 @@ class IssuerAuthenticator:
         return TokenIdentity(self._mapper.user(claims), tuple(audiences))
 
     async def _verify(self, token: UnverifiedToken, provider: OidcIssuer) -> None:
-        """Raises InvalidTokenError."""
+        """Verifies a token's algorithm, signature, audience and validity period. Raises InvalidTokenError."""
         if token.header.get("alg") not in self._algorithms:
             raise InvalidTokenError(f"unsupported algorithm, expected one of {', '.join(self._algorithms)}")
         if not await provider.has_signed(token):
@@ -99,7 +99,7 @@ class IssuerAuthenticator:
         claim_token = parse(response.decode("ascii", "replace").strip())
         issuer = _issuer_of(claim_token) if claim_token is not None else ""
         if claim_token is None or not issuer.startswith("https://"):
-            raise InvalidTokenError(f"{url} answers with no token of an https issuer")
+            raise InvalidTokenError(f"{url} did not return a token from an https issuer")
         provider = self._others.setdefault(issuer, OidcIssuer(issuer, self._clock, self._ca))
         await self._verify(claim_token, provider)
         if name not in claim_token.claims:
@@ -150,7 +150,7 @@ class OidcIssuer:
         return self._has_key_of(token)
 
     def _has_key_of(self, token: UnverifiedToken) -> bool:
-        """The caller has checked the algorithm."""
+        """Returns whether a cached key verifies the token. The caller must have checked the algorithm."""
         algorithm, wanted = token.header["alg"], token.header.get("kid")
         kind = "EC" if algorithm.startswith("ES") else "RSA"
         return any(
@@ -169,7 +169,7 @@ class OidcIssuer:
                     )
                 self._jwks_uri = document["jwks_uri"]
             response = await self._json(self._jwks_uri)
-            self._keys = ()  # the earlier ones end also if none of the new ones can be used
+            self._keys = ()  # drop the old keys even if none of the new ones is usable
             self._keys = jwt.PyJWKSet.from_dict(response).keys
         except (InvalidTokenError, jwt.PyJWTError) as error:
             self._problem = f"fetching keys: {error}"
@@ -181,7 +181,7 @@ class OidcIssuer:
     async def _json(self, url: str) -> dict[str, Any]:
         found = json_object(await self.get(url))
         if found is None:
-            raise InvalidTokenError(f"{url} answers with no JSON object")
+            raise InvalidTokenError(f"{url} did not return a JSON object")
         return found
 
     async def get(self, url: str, token: str = "") -> bytes:
@@ -197,7 +197,7 @@ class OidcIssuer:
         except (httpx.HTTPError, httpx.InvalidURL, OSError) as error:
             raise InvalidTokenError(f'Get "{url}": {str(error) or type(error).__name__}') from None
         if response.status_code != 200:
-            raise InvalidTokenError(f"{url} answers with {response.status_code} {response.reason_phrase}")
+            raise InvalidTokenError(f"{url} returned HTTP {response.status_code} {response.reason_phrase}")
         return response.content
 
     async def close(self) -> None:

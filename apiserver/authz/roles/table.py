@@ -30,7 +30,7 @@ _EVENTS = AccessRule(("create", "patch", "update"), ("", "events.k8s.io"), ("eve
 
 
 class Role(Struct, frozen=True):
-    """A bootstrap Role, or a ClusterRole if `namespace` is empty. `gathers` are its aggregationRule's labels."""
+    """A bootstrap Role, or a ClusterRole if `namespace` is empty."""
 
     name: str
     namespace: str = ""

@@ -29,7 +29,7 @@ class StoreLimits:
 
     quota_bytes: int = 0
     max_txn_ops: int = 128
-    #: Changes of keys that begin so wait for others, to share their sync.
+    #: Updates of keys with this prefix are deferred, to share an fsync with other writes.
     patient_prefix: bytes = b""
     max_request_bytes: int = 1536 * 1024
     watch_progress_seconds: float = 600.0
@@ -114,7 +114,7 @@ class ServiceBackend:
         result = await self.node.propose(data)
         if isinstance(result, EtcdError):
             raise result
-        assert isinstance(result, Reply), "the state machine answers each request"
+        assert isinstance(result, Reply), "the state machine returns a result for each request"
         return result
 
     async def answer(self, request: requests.Request, context: CallContext) -> bytes:
@@ -123,13 +123,15 @@ class ServiceBackend:
         return self.header(reply.revision) + reply.body
 
     def is_plain(self, size: int) -> bool:
-        """Whether a write of `size` bytes needs no further checks: no users, no learner, a leader, enough room."""
+        """Returns whether a write of `size` bytes can skip the checks: auth is off, this is a voter with a leader, and
+        it fits the quota.
+        """
         node, store = self.node, self.store
         has_room = store.space.size + size <= self._quota
         return has_room and bool(node.leader_id) and not (store.accounts.is_enabled or node.is_learner)
 
     def begin(self, data: bytes, call: DirectCall, is_patient: bool = False) -> None:
-        """Proposes a request and responds to `call` without an asyncio task. Requires `is_plain`."""
+        """Proposes a request and responds to `call` without an asyncio task. Requires `can_use_fast_path`."""
         if len(data) > self.limits.max_request_bytes:
             raise etcd_error("request is too large")
         self.node.begin(data, _CallResponder(self, call), is_patient)
@@ -168,7 +170,7 @@ class _CallResponder:
         if isinstance(result, Reply):
             self._call.answer(self._access.header(result.revision) + result.body)
         else:
-            assert isinstance(result, EtcdError), "the state machine answers each request"
+            assert isinstance(result, EtcdError), "the state machine returns a result for each request"
             self._call.refuse(result)
 
     def failed(self, refusal: EtcdError) -> None:
@@ -220,7 +222,7 @@ def unary(handler: Handler) -> Handler:
 
     @functools.wraps(handler)
     async def serve(self: Any, request: Any, context: CallContext) -> Any:
-        await check_member(self.access, request, context)
+        await check_member(self.backend, request, context)
         return await handler(self, request, context)
 
     return serve  # type: ignore[return-value]

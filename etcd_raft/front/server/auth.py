@@ -30,7 +30,7 @@ def is_authenticated(accounts: AuthStore, tokens: SimpleTokens | SignedTokens, h
 
 
 def _logged(name: str) -> Callable[..., Awaitable[bytes]]:
-    """A change that `AuthStore` decides when the log applies it."""
+    """Returns a handler that proposes an auth change, which `AuthStore` validates when it is applied."""
 
     @unary
     async def change(self: "AuthService", request: Any, context: CallContext) -> bytes:

@@ -125,7 +125,7 @@ class ContenderQueue:
                 await bell.wait()
             await self.access.node.read_index()
         except asyncio.CancelledError:
-            spawn(self._abandon(place, context), "giving up a place")
+            spawn(self._abandon(place, context), "deleting a cancelled contender's key")
             raise
         finally:
             bell.close()

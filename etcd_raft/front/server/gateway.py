@@ -123,7 +123,7 @@ class _Route:
 
 
 class Gateway:
-    """Serves the gRPC `services` of `host` as JSON under /v3. `otherwise` handles all other paths."""
+    """Serves the gRPC `services` of `server` as JSON under /v3. `fallback` handles all other paths."""
 
     def __init__(
         self, services: Sequence[RpcService], host: GrpcServer, has_users: Callable[[], bool], otherwise: ServePlain
@@ -152,7 +152,7 @@ class Gateway:
                 raise RpcError(Code.INVALID_ARGUMENT, _NAMED_CALLER)
             return await route.answer(request)
         except RpcError as error:
-            # A 401 answer must name the authentication scheme (RFC 9110, 15.5.2).
+            # A 401 response must name the authentication scheme (RFC 9110, 15.5.2).
             challenge = (("WWW-Authenticate", error.message),) if error.code is Code.UNAUTHENTICATED else ()
             return PlainResponse(_STATUS.get(error.code, 500), _JSON, _encoded(_status(error)), challenge)
 

@@ -114,7 +114,7 @@ class KvService:
             return False
         limits, found = self.access.limits, swap.read(data)
         prefix = limits.patient_prefix
-        is_patient = bool(prefix and found and found[1] and found[0].startswith(prefix))  # not for what is new (0)
+        is_patient = bool(prefix and found and found[1] and found[0].startswith(prefix))  # creates are never deferred
         try:
             if limits.max_txn_ops < 1 or found is None:
                 request = rpc_pb2.TxnRequest.FromString(message)
@@ -129,7 +129,7 @@ class KvService:
     @unary
     async def compact(self, request: rpc_pb2.CompactionRequest, context: CallContext) -> bytes:
         """Compacts the history up to a revision. With `physical`, responds only after that history has been freed."""
-        self.access.check_admin(context)  # it takes everybody's history
+        self.access.check_admin(context)  # it affects all users' keys
         response = await self.access.answer(request, context)
         if request.physical:
             await prune_compacted_history(self.access.store)

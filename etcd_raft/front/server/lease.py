@@ -22,14 +22,14 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-#: The shortest and the longest pause between two looks for expired leases. No lease lives shorter than the longest.
+#: The minimum and maximum interval between checks for expired leases. No lease TTL is below the maximum.
 _EXPIRY_SECONDS: Final = 0.5
 _REST_SECONDS: Final = 1.0
 _EXPIRED_AT_ONCE: Final = 500
 _RECORDED_AT_ONCE: Final = 1000
 #: A new leader adds this to every lease, for the time in which no leader could renew it.
 _ELECTION_SECONDS: Final = 1.0
-#: A client whose member has lost the others must be able to ask another one while its lease lasts.
+#: The renewal timeout: the client of a partitioned member must be able to fail over before its lease expires.
 _RENEWAL_SECONDS = 3.0
 
 
@@ -63,7 +63,7 @@ class LeaseService:
         """Renews leases. An unknown lease gets TTL 0, which tells the client that it has expired."""
         await check_member(self.access, incoming, context)
         async for request in incoming:
-            # From before the renewal: a client must not take a revision for covered at which the lease has ended.
+            # Taken before the renewal, so that the header never has a revision at which the lease had expired.
             header = self.access.header_message()
             try:
                 caller, lease = self.access.check_known(context), self.access.store.leases.leases.get(request.ID)
@@ -172,4 +172,4 @@ class Lessor:
                         part = found[start : start + _RECORDED_AT_ONCE]
                         await self._access.propose(requests.LeaseCheckpoint(term, part))
             except EtcdError as refusal:
-                log.warning("leases that have expired wait for the log: %s", refusal.message)
+                log.warning("failed to revoke or checkpoint leases: %s", refusal.message)

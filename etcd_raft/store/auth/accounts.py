@@ -71,7 +71,7 @@ class AuthStore:
         self.on_revoked: Callable[[str], None] = lambda user: None
         self.on_assigned: Callable[[str, str], None] = lambda user, token: None
 
-    # -- Checking rights
+    # -- Permission checks
 
     def check_caller(self, caller: Caller | None) -> User:
         if caller is None or not caller.user:

@@ -46,15 +46,15 @@ def parse_token_flag(text: str) -> SigningOptions | None:
         if not equals or "=" in value:
             raise SigningError(f"{pair!r} is not of the form option=value")
         if name in given:
-            raise SigningError(f"{name} stands there twice")
+            raise SigningError(f"{name} is given twice")
         given[name] = value
     if kind == "simple":
         return None
     if kind != "jwt":
-        raise SigningError(f"{kind!r} is no kind of token; give simple, or jwt,sign-method=…,priv-key=…")
+        raise SigningError(f"{kind!r} is not a token type; give simple, or jwt,sign-method=…,priv-key=…")
     unknown = given.keys() - {"sign-method", "pub-key", "priv-key", "ttl"}
     if unknown:
-        raise SigningError(f"{min(unknown)!r} is no option of jwt; there are sign-method, pub-key, priv-key and ttl")
+        raise SigningError(f"{min(unknown)!r} is not a jwt option; valid are sign-method, pub-key, priv-key and ttl")
     method = given.get("sign-method", "")
     if method not in METHODS:
         raise SigningError(f"jwt needs sign-method, one of {', '.join(METHODS)}")

@@ -18,10 +18,10 @@ HEADER = struct.Struct("<qq")
 LENGTH = struct.Struct("<I")
 #: The most records per chunk; they take two to four milliseconds.
 _CHUNK_RECORDS = 2500
-#: What was read from the shelf counts as the process's memory until it is unmapped, which happens after so many chunks.
+#: Pages read from spill files count as resident memory until they are unmapped, which happens after this many chunks.
 _MAPPED_CHUNKS = 32
 
-#: An item without meaning, for when many records were checked and none written: the caller gets a turn.
+#: A filler item that lets the caller yield when many records were scanned and none written.
 _PAUSE = LENGTH.pack(1) + b"\0"
 
 

@@ -118,7 +118,7 @@ class Keyspace:
         return None
 
     def span(self, start: bytes, end: bytes | None) -> tuple[int, int]:
-        """The positions in `order` of the present keys in a range."""
+        """The positions in `sorted_keys` of the present keys in a range."""
         first = self.order.bisect_left(start)
         if end is None:
             return first, first + (start in self.live)

@@ -107,7 +107,7 @@ def select(space: Keyspace, request: rpc_pb2.RangeRequest, uncommitted: list[Key
 def _past(
     space: Keyspace, start: bytes, end: bytes | None, revision: int, uncommitted: list[KeyRecord]
 ) -> tuple[int, Iterator[KeyRecord]]:
-    """A range at an older revision: how many records it had, and these, each looked up when it is taken."""
+    """Returns the number of records in a range at an older revision, and a lazy iterator over them."""
     if end is None:
         record = space.at(start, revision)
         return (0, iter(())) if record is None else (1, iter((record,)))

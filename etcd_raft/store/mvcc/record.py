@@ -7,16 +7,16 @@ import msgspec
 
 from etcd_raft.store.mvcc.wire import FIELD_2, encode_kv, plain_value
 
-#: The part of `KeyRecord.place` that is a length.
+#: The bits of `KeyRecord.extent` that hold the length.
 LENGTH = 0xFFFFFFFF
-#: Shorter records are not packed.
+#: Shorter records are not compressed.
 _LEAST_PACKED = 400
 #: zlib's window and memory, for records of a few kilobytes; a raw stream.
 _WINDOW, _MEMORY = -12, 5
 
 
 class CompressedValue(msgspec.Struct, frozen=True, gc=False):
-    """An encoded KeyValue, compressed with `like` as the zlib dictionary."""
+    """An encoded KeyValue, compressed with a preset zlib dictionary."""
 
     like: bytes
     data: bytes
@@ -26,7 +26,7 @@ class CompressedValue(msgspec.Struct, frozen=True, gc=False):
 
 
 class Chunk(msgspec.Struct, gc=False):
-    """The KeyValues of many records, outside of Python's heap; the last record that refers to it takes it along."""
+    """The KeyValues of many records, outside of Python's heap. It is freed with the last record that refers to it."""
 
     data: bytes | mmap.mmap
     records: int
@@ -38,13 +38,13 @@ class KeyRecord(msgspec.Struct, gc=False, eq=False):
     """A key as written by one revision; `version` 0 marks a deletion.
 
     A plain request is stored as received until somebody reads it, so a member without readers never encodes it. A
-    record that is packed or shelved stays so, whoever reads it.
+    record that is compressed or spilled stays so when it is read.
     """
 
     key: bytes
     #: The encoded KeyValue, or the request that wrote it.
     kept: bytes | CompressedValue | Chunk
-    #: The length of the KeyValue, and 2^32 times where it starts in a chunk: one number, since each is an object.
+    #: `offset in the chunk << 32 | length` of the KeyValue: one int, since each int is an object.
     place: int
     create: int
     mod: int

@@ -1,4 +1,4 @@
-"""Keeps the newest values in memory and spills older ones to memory-mapped files (the shelf).
+"""Keeps the newest values in memory and spills older ones to memory-mapped files.
 
 These files only extend memory. After a restart they are rebuilt from the snapshot and the WAL, so they are never synced
 and a crash cannot damage them. Keys, revisions and indexes stay in memory.
@@ -32,6 +32,7 @@ class RecentRecords:
         self._size += record.place & LENGTH
 
     def shelve(self) -> None:
+        """Moves the oldest values to spill files until the rest fits the memory limit."""
         while self._size > self._most:
             size = count = 0
             for record in self._records:

@@ -24,7 +24,7 @@ def read(request: bytes) -> tuple[bytes, int, int, int, int] | None:
     """
     try:
         return _read(request)
-    except IndexError:  # it is shorter than it says
+    except IndexError:  # truncated, or another form
         return None
 
 

@@ -1,8 +1,8 @@
 """Distributes changes to watchers.
 
-A watcher is either *current* and gets each batch of changes when it is committed, or *behind* and reads the history
-with `catch_up`, at the pace of its stream, until it is current. If a stream has no room for a batch, its watcher falls
-behind. A slow reader therefore needs no memory; it only fails if the history it needs is compacted. Watchers of the
+As in etcd, a watcher is either *synced* and gets each batch of changes when it is committed, or *unsynced* and reads
+the history with `catch_up` at the pace of its stream. If a stream has no room for a batch, its watcher becomes
+unsynced. A slow reader therefore needs no memory; it only fails if the history it needs is compacted. Watchers of the
 same range share the encoded bytes of a batch.
 """
 
@@ -63,7 +63,7 @@ class WatchSink(Protocol):
 
 
 class Watcher:
-    """Watches one range. `needs` is the first revision that it has not received yet."""
+    """Watches one range. `next_revision` is the first revision that it has not received yet."""
 
     __slots__ = ("current", "end", "needs", "no_delete", "no_put", "prev_kv", "sink", "start", "watch_id")
 
@@ -90,7 +90,7 @@ class Watcher:
 
 
 class _Group:
-    """The current watchers of one range."""
+    """The synced watchers of one range."""
 
     __slots__ = ("end", "pending", "start", "watchers")
 
@@ -144,7 +144,7 @@ class WatchTable:
     def catch_up(self, watcher: Watcher, revisions: int, size: int) -> Batch | None:
         """The next part of the history: at most so many revisions, and fewer if they reach `size` bytes.
 
-        None if this part has no changes for the watcher. The watcher is current when it has read everything.
+        None if this part has no changes for the watcher. The watcher is synced when it has read everything.
         """
         assert not self.is_compacted(watcher), "the caller has checked for compaction"
         first, last = watcher.needs, min(self._space.revision, watcher.needs + revisions - 1)
@@ -164,7 +164,7 @@ class WatchTable:
     # -- Publishing
 
     def publish(self) -> None:
-        """Offers all changes since the last call to the current watchers.
+        """Offers all changes since the last call to the synced watchers.
 
         Do not prune the key space before this call: a compaction may already cover changes that were not offered yet.
         """

@@ -34,7 +34,7 @@ class LazyVariables(Mapping[str, Any]):
         return found
 
     def _evaluate(self, name: str) -> Any:
-        """The value, or the CelError that came instead. Raises CostExceededError."""
+        """Returns the variable's value, or the CelError if it fails. Raises CostExceededError."""
         one = self._programs[name]
         if one.program is None:
             return CelError(f'composited variable "{name}" fails to compile: {one.error}')
@@ -53,8 +53,10 @@ class LazyVariables(Mapping[str, Any]):
 
 
 class CompositedCompiler:
-    """Compiles the expressions of one policy. With `patches`, they may construct objects and JSON patches for
-    mutations. Unless the policy `composes` expressions, the word `variables` is unknown to them.
+    """Compiles the expressions of one policy.
+
+    With `patches`, they may construct objects and JSON patches for mutations. `variables` is declared only if
+    `composes` is set.
     """
 
     def __init__(self, spec: Obj, *, composes: bool = True) -> None:
@@ -86,7 +88,7 @@ class CompositedCompiler:
         return [compiled(env, text, wanted) if text else None for text in texts]
 
     def bound(self, plus: Callable[..., Mapping[str, Any]], budget: Budget) -> Mapping[str, Any]:
-        """The bindings with the policy's variables; `plus` adds names to the bindings of the request."""
+        """Returns the request's bindings with the policy's `variables`, added through `extend_bindings`."""
         variables = LazyVariables(self.variables, budget)
         variables.bindings = plus(variables=variables)
         return variables.bindings

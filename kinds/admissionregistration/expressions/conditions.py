@@ -108,7 +108,7 @@ class CompilationResult:
 
 
 def compiled(env: Environment, text: str, wanted: Sequence[Type] = ()) -> CompilationResult:
-    """Compiles an expression and checks that its result type is in `wanted` (empty: any type)."""
+    """Compiles an expression and checks that its result type is in `result_types` (empty: any type)."""
     try:
         program = env.compile(text)
     except CelCompileError as error:

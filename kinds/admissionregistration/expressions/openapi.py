@@ -55,7 +55,7 @@ class SchemaTypes(ObjectTypes):
         return found
 
     def _type(self, schema: Schema, place: str) -> Type | None:
-        """None for types that expressions cannot use."""
+        """Returns the CEL type of a schema, or None if expressions cannot use it."""
         reference = schema.get("$ref") or next((one.get("$ref") for one in schema.get("allOf") or ()), None)
         if reference:
             place = str(reference).rpartition("/")[2]

@@ -29,7 +29,7 @@ _NO_TYPE = (
 def check(raw: Obj, path: Path, wrong: Sequence[str] = ()) -> Errors:
     """Validates the `x-kubernetes-validations` rules of a structural schema.
 
-    `wrong` lists the field paths of earlier errors. Rules of the schemas that enclose these paths are skipped, since
+    `error_paths` are those of earlier errors. Rules of the schemas that enclose these paths are skipped, since
     they may refer to the invalid parts.
     """
     checker = _Checker(wrong)
@@ -127,7 +127,7 @@ class _Checker:
 
 
 def _is_inside(place: str, above: str) -> bool:
-    """Whether `place` is the same place as `above`, or inside it."""
+    """Whether `path` equals `parent` or lies below it."""
     return place.startswith(above) and place[len(above) : len(above) + 1] in ("", ".", "[")
 
 

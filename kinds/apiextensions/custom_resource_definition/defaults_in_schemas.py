@@ -18,8 +18,9 @@ def check(raw: Obj, path: Path) -> Errors:
 
 
 def _check(raw: Obj, path: Path, inside: tuple[str | int, ...] = ()) -> Errors:
-    """Schemas below maps (`additionalProperties`) are not checked, since they have no defaults. `inside` leads from a
-    resource to this part of its kind, apiVersion or metadata.
+    """Validates defaults recursively, except below `additionalProperties`.
+
+    `meta_path` is the path from the enclosing resource if the schema is part of its kind, apiVersion or metadata.
     """
     inside = () if raw.get(EMBEDDED) else inside
     if raw.get("default") is not None:

@@ -102,8 +102,8 @@ CUSTOM_RESOURCE_DEFINITION = Kind(
     ),
     columns=(
         NAME,
-        "Group|string||0|The group of the custom kind.|spec.group",
-        "Scope|string||0|Whether each object is in a namespace, or the cluster has it as a whole.|spec.scope",
+        "Group|string||0|The API group of the custom resource.|spec.group",
+        "Scope|string||0|Whether the resource is namespaced or cluster-scoped.|spec.scope",
         "Versions|string||0|The names of all versions.",
         DEFAULT[1],
     ),

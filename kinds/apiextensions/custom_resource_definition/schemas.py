@@ -67,10 +67,10 @@ def _defaults(schema: Obj, path: Path) -> Errors:
 
 
 def _expressions(schema: Obj, path: Path, refused: list[FieldError]) -> Errors:
-    """Rules are compiled only in valid schemas: `refused` has the errors found so far."""
+    """Compiles the CEL rules of those subschemas that have no `earlier_errors`."""
     if not any(one.get(RULES) for one in walk_schemas(schema)):
         return []
-    # Most definitions have no rules: the language is loaded for those that do.
+    # Imported lazily: most CRDs have no CEL rules.
     from kinds.apiextensions.custom_resource_definition.cel_validation import check
 
     return check(schema, path, [one.path for one in refused])
@@ -141,7 +141,7 @@ def children(schema: Obj) -> Iterator[tuple[str, Obj]]:
 
 @dataclass(frozen=True, slots=True)
 class _Context:
-    """What a schema must not contain because of its place."""
+    """Restrictions that follow from a schema's position."""
 
     no_defaults: str = ""
     inside_meta: bool = False
@@ -158,7 +158,7 @@ def _schema(schema: Obj, path: Path, context: _Context, *, root: bool = False) -
         elif part != name and name in META_FIELDS and (root or schema.get(EMBEDDED)):
             inner = _Context(f"in top-level {name}" if root else context.no_defaults, inside_meta=True)
         yield from _schema(one, path.child(part), inner)
-    # No schema may have these parts, except for one for all items.
+    # These keywords are forbidden (`items` only as a list), but their subschemas are still validated.
     for field in ("definitions", "dependencies", "items"):
         for place, one in path.each(schema, field) if field != "items" or isinstance(schema.get(field), list) else ():
             yield from _schema(one, place, context) if isinstance(one, dict) else ()
@@ -173,7 +173,7 @@ def _schema(schema: Obj, path: Path, context: _Context, *, root: bool = False) -
 
 def _vocabulary(schema: Obj, path: Path, context: _Context) -> Errors:
     kind = schema.get("type") or ""
-    if not (not kind or kind in TYPES):
+    if kind and kind not in TYPES:
         yield not_supported(path.child("type"), kind, TYPES)
     if schema.get("default") is not None and context.no_defaults:
         yield forbidden(path.child("default"), f"must not be set {context.no_defaults}")

@@ -81,7 +81,10 @@ def _typed(schema: Obj, kind: str, level: str, path: Path) -> Errors:
 
 
 def _metadata(schema: Obj, level: str, path: Path) -> Errors:
-    """The server knows kind, apiVersion and metadata itself; schemas may only narrow names."""
+    """Validates the schemas of kind, apiVersion and metadata.
+
+    At the root only name and generateName may be restricted.
+    """
     properties = schema.get("properties") or {}
     place = path.child("properties")
     if level == "root" or schema.get(EMBEDDED):

@@ -36,7 +36,7 @@ _SHARED = ("subresources", "schema", "additionalPrinterColumns", "selectableFiel
 
 
 def _hoisted(spec: Obj) -> Obj:
-    """The spec in that form, with the common parts of all versions moved up."""
+    """Returns the spec in upstream's internal form: fields that are equal in all versions move to the top level."""
     versions = [dict(version) for version in spec.get("versions") or ()]
     result = {**spec, "versions": versions}
     for field in _SHARED if versions else ():
@@ -135,7 +135,7 @@ def approval(obj: Obj) -> tuple[str, str]:
 
 
 def _approval(obj: Obj, old: Obj | None) -> Errors:
-    """A definition that was stored without a valid annotation may stay so."""
+    """Validates the approval annotation, unless the stored CRD already lacked a valid one."""
     if old and approval({**old, "spec": obj.get("spec")})[0] in ("MissingAnnotation", "InvalidAnnotation"):
         return
     reason, message = approval(obj)

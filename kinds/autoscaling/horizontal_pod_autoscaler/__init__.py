@@ -1,1 +1,1 @@
-"""HorizontalPodAutoscalers; `kind.py` lists their rules."""
+"""HorizontalPodAutoscalers; `kind.py` declares the `Kind`."""

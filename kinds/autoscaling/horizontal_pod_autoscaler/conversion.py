@@ -18,7 +18,7 @@ _PREFIX = "autoscaling.alpha.kubernetes.io/"
 METRICS, _CURRENT = f"{_PREFIX}metrics", f"{_PREFIX}current-metrics"
 _CONDITIONS, _BEHAVIOR = f"{_PREFIX}conditions", f"{_PREFIX}behavior"
 _ROUND_TRIP = frozenset({METRICS, _CURRENT, _CONDITIONS, _BEHAVIOR})
-#: The fields of a condition, in upstream's order, which a text shows.
+#: The fields of a condition in upstream's order, which is visible in the annotation's JSON.
 _CONDITION = ("type", "status", "lastTransitionTime", "reason", "message")
 DEFAULT_CPU = 80
 _RESOURCE = "name=name ~AverageUtilization=~.averageUtilization ~AverageValue=~.averageValue container=container"
@@ -168,7 +168,7 @@ def _each(metric: Obj, change: Callable[[str, Obj, str], Obj], side: str) -> Obj
 
 
 def _fields(kind: str, side: str) -> Iterator[tuple[str, list[str], Any]]:
-    """Each old name with the path of the new field and the value that counts if it is absent."""
+    """Yields (v1 field name, v2 field path, value if absent) for a metric source."""
     for field in _FIELDS[kind].replace("~", side).split():
         old, _, new = field.partition("=")
         yield old, new.split("."), _ABSENT.get((kind, old))
@@ -202,7 +202,7 @@ def _new(kind: str, source: Obj, side: str) -> Obj:
 
 
 def _spelled(value: Any, first: Callable[[str], str]) -> Any:
-    """The annotation with the behaviour uses the names of upstream's internal type, with capital letters."""
+    """Changes the case of each key's first letter: the behavior annotation uses upstream's Go field names."""
     if isinstance(value, dict):
         return {first(name[:1]) + name[1:]: _spelled(item, first) for name, item in value.items() if item is not None}
     return [_spelled(item, first) for item in value] if isinstance(value, list) else value

@@ -14,7 +14,7 @@ def horizontal_pod_autoscaler_v1(obj: Obj) -> None:
     if spec.get("targetCPUUtilizationPercentage") is None and conversion.METRICS not in annotations:
         spec["targetCPUUtilizationPercentage"] = conversion.DEFAULT_CPU
     given = conversion.behavior_in(annotations)
-    # Here a rule without policies is refused, not completed.
+    # In v1, scaling rules without policies are rejected, not defaulted.
     if given and all(rules.get("policies") for rules in given.values()) and _completed(given) != given:
         conversion.set_behavior_annotation(annotations, _completed(given))
 
@@ -39,11 +39,17 @@ def _completed(behavior: Obj) -> Obj:
 
 
 #: metric type -> the field that describes it
-SOURCES = {kind: kind[0].lower() + kind[1:] for kind in ("Object", "External", "Pods", "Resource", "ContainerResource")}
+SOURCES = {
+    "Object": "object",
+    "External": "external",
+    "Pods": "pods",
+    "Resource": "resource",
+    "ContainerResource": "containerResource",
+}
 
 
 def _metric(metric: Obj, path: Path) -> Errors:
-    """The source for its type must be there, and no other one."""
+    """Validates that exactly the source that matches the metric's type is set."""
     expected = SOURCES.get(metric.get("type") or "")
     given = [field for field in SOURCES.values() if metric.get(field) is not None]
     if expected and expected not in given:

@@ -1,1 +1,1 @@
-"""Jobs; `kind.py` lists their rules."""
+"""Jobs; `kind.py` declares the `Kind`."""

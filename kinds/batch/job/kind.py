@@ -50,7 +50,7 @@ def row(obj: Obj, now: float) -> Cells:
 
 
 def _job_state(obj: Obj) -> str:
-    """The first of these that holds; of several conditions of one type, the first counts."""
+    """Returns the Job's Status cell: the true condition with the highest precedence, or "Running"."""
     listed = (obj.get("status") or {}).get("conditions") or ()
     states = {one.get("type"): one.get("status") == "True" for one in reversed(listed)}
     states["Terminating"] = bool((obj.get("metadata") or {}).get("deletionTimestamp"))

@@ -9,7 +9,7 @@ CONDITIONS = STATUS.child("conditions")
 
 
 class _State:
-    """A Job's spec and status, with the questions that the rules ask about them."""
+    """A Job's spec and status, with derived values that validation needs."""
 
     def __init__(self, job: Obj) -> None:
         self.spec: Obj = job.get("spec") or {}

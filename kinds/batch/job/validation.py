@@ -153,7 +153,7 @@ def job_update(new: Obj, old: Obj) -> Errors:
 
 
 def _template_update(spec: Obj, before: Obj, status: Obj) -> Errors:
-    """While a Job is suspended and has no pods, its template may get other resources and another choice of nodes."""
+    """Validates template immutability. A suspended Job without pods may change resources and scheduling directives."""
     template, known = spec.get("template") or {}, copy.deepcopy(before.get("template") or {})
     conditions = {one.get("type"): one.get("status") for one in status.get("conditions") or ()}
     suspended = bool(before.get("suspend"))

@@ -1,1 +1,1 @@
-"""Pods; `kind.py` lists their rules."""
+"""Pods; `kind.py` declares the `Kind`."""

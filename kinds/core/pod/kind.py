@@ -96,8 +96,8 @@ POD = Kind(
     advice=pod,
     columns=(
         NAME,
-        "Ready|string||0|How many containers are ready, of how many.",
-        "Status|string||0|The pod's state, summed up from its containers'.",
+        "Ready|string||0|Ready containers out of all containers.",
+        "Status|string||0|The aggregate status of the pod's containers.",
         "Restarts|string||0|How often containers were restarted, and when last.",
         AGE,
         "IP|string||1|PodStatus.podIP",

@@ -35,7 +35,7 @@ def container_statuses(status: Obj, spec: Obj) -> Errors:
 
 
 def _given(name: str, resources: Obj, path: Path) -> Errors:
-    """Whether the container has asked for the resource, by its name or by a claim."""
+    """Validates that the container requests the resource, by name or through a ResourceClaim."""
     if not name.startswith("claim:"):
         detail = "must match one of the container's resource requests"
         return [] if name in (resources.get("requests") or ()) else [invalid(path, name, detail)]

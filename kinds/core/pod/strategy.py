@@ -122,7 +122,7 @@ def resize_update(pod: Obj, old: Obj, now: str) -> None:
     """
     spec, before = pod.get("spec") or {}, old.get("spec") or {}
     if any(len(spec.get(field) or ()) != len(before.get(field) or ()) for field in ("containers", "initContainers")):
-        return  # validation refuses it as it was sent
+        return  # left unchanged for validation to reject
     _keep_all_but_spec(pod, old)
     merged = dict(before)
     for field in ("containers", "initContainers"):

@@ -1,1 +1,1 @@
-"""Services; `kind.py` lists their rules."""
+"""Services; `kind.py` declares the `Kind`."""

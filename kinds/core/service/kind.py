@@ -27,7 +27,8 @@ def warnings(obj: Obj, old: Obj | None) -> Warnings:
     kind, external = spec.get("type"), spec.get("externalIPs") or ()
     headless = kind == "ClusterIP" and spec.get("clusterIP") == "None"
     if service_validation.HINTS in (obj["metadata"].get("annotations") or ()):
-        yield f"annotation {service_validation.HINTS} is deprecated, please use {service_validation.MODE} instead"
+        old_key, new_key = service_validation.HINTS, service_validation.MODE
+        yield f"annotation {old_key} is deprecated, please use {new_key} instead"
     if spec.get("clusterIP") not in (None, "", "None"):
         yield from [text for place, one in SPEC.each(spec, "clusterIPs") for text in address(one, place)]
     if headless:

@@ -65,7 +65,7 @@ def create(service: Obj, old: Obj | None = None) -> Errors:
 
 
 def cluster_ips(spec: Obj, known: Sequence[str]) -> Errors:
-    """Checks the given addresses and families; `known` ones were valid before and are not checked again."""
+    """Validates clusterIPs and ipFamilies. Addresses in `old_ips` are not revalidated."""
     first, addresses, families = spec.get("clusterIP") or "", spec.get("clusterIPs") or [], spec.get("ipFamilies") or []
     place = SPEC.child("clusterIPs")
     if first and not addresses:
@@ -134,12 +134,12 @@ def _source_ranges(service: Obj, old: Obj, kind: str) -> Errors:
 
 
 def _changes(spec: Obj, before: Obj, field: str, single: str) -> Errors:
-    """The first address and family stay; the second ones may come and go."""
+    """Validates that the primary clusterIP or IP family is unchanged; the secondary may be added or removed."""
     new, known = spec.get(field) or [], before.get(field) or []
     place = SPEC.child(field)
     if len(new) == len(known):
         changed = [index for index, value in enumerate(known) if value != new[index]]
-        # Upstream names the place of a changed address, but not that of a family.
+        # Upstream reports the index of a changed address, but not that of a family.
         places = [place.index(index if field == "clusterIPs" else 0) for index in changed]
         yield from [invalid(where, new, "may not change once set") for where in places]
         return

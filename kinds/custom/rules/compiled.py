@@ -143,7 +143,7 @@ class RuleNode:
             place = path.child(rule.field) if rule.field else path
             complaint = self._complaint(rule, bindings, budget, place, shown)
             if unchanged and not rule.uses_old:
-                # Without its Stop: a message that costs too much must not let changed values pass unchecked.
+                # Take only the error, not the abort: a costly message must not let changed values pass unchecked.
                 yield replace(next(complaint), tolerated=True)
             else:
                 yield from complaint

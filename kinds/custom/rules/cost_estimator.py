@@ -158,7 +158,8 @@ class _Coster:
         for overload in node.overloads:
             cost, size = self._overload(node, overload, costs)
             worst = max(worst, cost)
-            result = size if result is None else max(result, size) if size is not None else result
+            if size is not None:
+                result = size if result is None else max(result, size)
             if overload.id in {"index_list", "index_map"}:
                 entries = self._entries_of(node.args[0])
                 result = entries.value if entries is not None else None

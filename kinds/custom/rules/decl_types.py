@@ -58,7 +58,8 @@ def spellings(name: str) -> tuple[str, ...]:
 class DeclType:
     """The CEL type of a schema node, with size bounds for cost estimation.
 
-    `most` is the maximum number of elements or characters (0 for scalars); `least` is the minimum JSON size in bytes.
+    `max_size` is the maximum number of elements or characters (0 for scalars); `min_size` is the minimum JSON size in
+    bytes.
     """
 
     __slots__ = ("element", "fields", "least", "most", "type")
@@ -225,7 +226,7 @@ def _list_converter(schema: Schema, inner: Convert | None) -> Convert | None:
 
 
 def _read(parse: Convert) -> Convert:
-    """Leaves values as they are that cannot be read."""
+    """Wraps a parser so that unparsable values are returned unchanged."""
 
     def convert(value: Any) -> Any:
         try:

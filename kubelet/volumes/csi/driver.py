@@ -13,13 +13,13 @@ from kubelet.volumes.payload import VolumeError
 from skiff_pb.csi import csi_pb2 as csi
 
 _NODE = csi.DESCRIPTOR.services_by_name["Node"]
-#: What a driver may be able to do. With VOLUME_MOUNT_GROUP, it applies a pod's fsGroup itself.
+#: Node service capabilities. With VOLUME_MOUNT_GROUP, the driver applies a pod's fsGroup itself.
 NODE_CAPABILITY = csi.NodeServiceCapability.RPC
-#: Seconds for a call, as upstream: mounting may need to format a disk.
+#: The call timeout in seconds, as upstream: mounting may need to format a disk.
 TIMEOUT = 120.0
 
 _Mode = csi.VolumeCapability.AccessMode
-#: The access modes for drivers without and with support for the finer ones.
+#: CSI access modes for drivers without and with the SINGLE_NODE_MULTI_WRITER capability.
 _MODES = {
     "ReadWriteOnce": (_Mode.SINGLE_NODE_WRITER, _Mode.SINGLE_NODE_MULTI_WRITER),
     "ReadWriteOncePod": (_Mode.SINGLE_NODE_WRITER, _Mode.SINGLE_NODE_SINGLE_WRITER),

@@ -56,13 +56,13 @@ class CsiMounter:
         """`notify` is called when the volumes `in_use` have changed: the Node's status should soon report them."""
         self._root, self._node, self._api = root, node, api
         self._drivers, self._mounts, self._clock = drivers, mounts, clock
-        #: Volumes that drivers have published for this kubelet, and when they must be called again to update them.
+        #: Volumes published since this kubelet started, and when each must be republished.
         self._again: dict[Path, float] = {}
         #: By the directory of each pod's volume.
         self._records = records.load_published(root)
-        #: Volumes of which nothing is mounted, because their drivers have rejected it.
+        #: Volumes with nothing mounted, because the driver rejected the first call with a final error.
         self._refused: set[Path] = set()
-        #: Volumes of which something is or was mounted, also by an earlier kubelet, whatever drivers reject later.
+        #: Volumes that are or were mounted, also before a restart. They need teardown even if later calls fail.
         points = set(mounts.mount_points(root))
         self._begun = {at for at, one in self._records.items() if not points.isdisjoint((one.target, one.staging))}
         #: Since when pods' volumes wait because their driver cannot attach more to this node.
@@ -85,7 +85,7 @@ class CsiMounter:
         home = self._root / "pods" / pod.uid / "volumes" / FOLDER / source.name.replace("/", "~")
         async with self._locks.of((source.driver, source.handle)):
             record = self._records.get(home)
-            # The scheduler prevents it, but not for pods that name their node. Earlier versions gave it to several.
+            # The scheduler enforces this, except for pods that set nodeName. Earlier versions allowed several pods.
             held = {(one.driverName, one.volumeHandle) for at, one in self._records.items() if at != home}
             if record is None and "ReadWriteOncePod" in source.access_modes and (source.driver, source.handle) in held:
                 raise VolumeError("volume uses the ReadWriteOncePod access mode and is already in use by another pod")
@@ -108,7 +108,7 @@ class CsiMounter:
         return record.target, ours
 
     async def _wait_for_room(self, source: CsiSource, home: Path, error: AttachSlotsFullError) -> None:
-        """Raises `AttachLimitError` if that has taken too long."""
+        """Raises `AttachLimitError` once a volume has waited ATTACH_LIMIT_TIMEOUT for an attachment slot."""
         now = self._clock.monotonic()
         if now - self._full.setdefault(home, now) >= ATTACH_LIMIT_TIMEOUT:
             del self._full[home]
@@ -156,7 +156,7 @@ class CsiMounter:
                 f"{POD_INFO}serviceAccount.name": pod.spec.serviceAccountName,
                 f"{POD_INFO}ephemeral": str(source.is_ephemeral).lower(),
             }
-        # Tokens of the pod's account for the audiences that the driver requests, as one JSON text.
+        # ServiceAccount tokens for the audiences that the driver requests, as one JSON value.
         granted: dict[str, Obj] = {}
         for wanted in about.get("tokenRequests") or ():
             audience = wanted.get("audience") or ""
@@ -181,8 +181,10 @@ class CsiMounter:
         return record
 
     async def _begin(self, home: Path, driver: CsiNodeClient, method: str, request: Any) -> None:
-        """The first call for a volume. If the driver rejects it for good, and no call has succeeded before, nothing
-        must be undone: a driver that does not know the volume would reject that, too.
+        """Makes the first CSI call for a volume, and records whether it needs teardown.
+
+        After a final error with no earlier success it does not: a driver that does not know the volume would reject the
+        teardown, too.
         """
         self._refused.discard(home)
         try:
@@ -240,7 +242,7 @@ class CsiMounter:
         self._news.set()
 
     async def _until_reported(self, record: CsiVolumeRecord) -> None:
-        """Until then the volume could be detached, and given to another node, while it is mounted here."""
+        """Waits until status.volumesInUse lists the volume; before that, it could be detached while mounted here."""
         until = self._clock.monotonic() + IN_USE_REPORT_TIMEOUT
         self._notify()
         while record.unique_name not in self._reported:
@@ -265,7 +267,7 @@ class CsiMounter:
         return self._drivers.find(record.driverName)
 
     def _places(self, pod: Pod, source: CsiSource, home: Path) -> tuple[Path, Path]:
-        """Where the volume is staged and published."""
+        """Returns (staging path, target path)."""
         plugins = self._root / "plugins/kubernetes.io/csi"
         if source.is_block:
             devices = plugins / "volumeDevices"
@@ -277,7 +279,10 @@ class CsiMounter:
         return target in self._mounts.mount_points(Path(target)) or Path(target).is_block_device()
 
     async def _about(self, source: CsiSource) -> Obj:
-        """The CSIDriver's spec, empty if there is none. Raises VolumeError if it does not support such volumes."""
+        """Returns the CSIDriver's spec, empty if there is none.
+
+        Raises VolumeError for an unsupported lifecycle mode.
+        """
         mode = "Ephemeral" if source.is_ephemeral else "Persistent"
         try:
             about: Obj = (await self._api.get(f"/apis/storage.k8s.io/v1/csidrivers/{source.driver}")).get("spec") or {}
@@ -295,7 +300,7 @@ class CsiMounter:
         return about
 
     async def _attachment(self, source: CsiSource) -> Mapping[str, str]:
-        """The data that attaching has returned for the driver. Raises `NotAttachedError` until then."""
+        """Returns the VolumeAttachment's attachmentMetadata. Raises `NotAttachedError` until it is attached."""
         name = CsiVolume(source.driver, source.handle).attachment(self._node)
         try:
             found = await self._api.get(f"/apis/storage.k8s.io/v1/volumeattachments/{name}")
@@ -319,11 +324,11 @@ class CsiMounter:
         try:
             return {key: base64.b64decode(value).decode() for key, value in (found.get("data") or {}).items()}
         except UnicodeDecodeError as error:
-            raise VolumeError(f"Secret {'/'.join(name)} has values that are no text, and drivers take text") from error
+            raise VolumeError(f"Secret {'/'.join(name)} has non-UTF-8 values; CSI secrets must be text") from error
 
 
 def _supports_fs_group(source: CsiSource, about: Obj) -> bool:
-    """If the driver does not say, fsGroup only applies to volumes with a filesystem that no other node can use."""
+    """Evaluates the driver's fsGroupPolicy. By default, fsGroup applies only to single-node volumes with an fsType."""
     policy = about.get("fsGroupPolicy") or "ReadWriteOnceWithFSType"
     if source.read_only or source.is_block or policy == "None":
         return False

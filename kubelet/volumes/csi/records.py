@@ -33,7 +33,7 @@ class CsiVolumeRecord(msgspec.Struct, frozen=True):
     target: str
     staging: str = ""
     ephemeral: bool = False
-    #: Whether the volume had to be attached to this node. Records of earlier versions do not say so.
+    #: Whether the volume had to be attached to this node. Missing in records of earlier versions.
     attached: bool = True
     read_only: bool = False
 
@@ -68,8 +68,8 @@ def _read_valid(files: Iterable[Path]) -> Iterator[tuple[Path, CsiVolumeRecord]]
     for file in files:
         try:
             yield file, msgspec.json.decode(file.read_bytes(), type=CsiVolumeRecord)
-        except msgspec.MsgspecError as error:  # as after a power cut, which has ended all mounts, too
-            log.error("%s is damaged, so its volume is forgotten: %s", file, error)
+        except msgspec.MsgspecError as error:  # e.g. after a power failure, which also dropped all mounts
+            log.error("ignoring corrupt CSI volume record %s: %s", file, error)
 
 
 def write(home: Path, record: CsiVolumeRecord) -> None:
@@ -78,9 +78,10 @@ def write(home: Path, record: CsiVolumeRecord) -> None:
 
 
 def forget(home: Path, record: CsiVolumeRecord) -> None:
+    """Removes a pod volume's record and its empty directories."""
     target = Path(record.target)
     if target.is_file() and target.stat().st_size == 0:
-        target.unlink()  # on which a device was mounted
+        target.unlink()  # the mount point of a block device
     remove_empty(target, target.parent)
     (home / NAME).unlink(missing_ok=True)
     remove_empty(home)
@@ -127,7 +128,7 @@ class Unstager:
         locks: Locks,
         use_changed: Callable[[], None],
     ) -> None:
-        """`left` is what an earlier kubelet has left staged, by path."""
+        """`pending` holds the volumes left staged before a kubelet restart, by staging path."""
         self.left, self._drivers, self._mounts = left, drivers, mounts
         self._clock, self._locks, self._use_changed = clock, locks, use_changed
         self._news = asyncio.Event()
@@ -172,7 +173,7 @@ class Unstager:
                 driver = self._drivers.find(record.driverName)
                 await undo(driver, "NodeUnstageVolume", request, staging, self._mounts)
             except (VolumeError, OSError) as error:
-                log.warning("volume %s of %s stays staged for now: %s", record.volumeHandle, record.driverName, error)
+                log.warning("cannot unstage %s of %s, will retry: %s", record.volumeHandle, record.driverName, error)
                 return
             await asyncio.to_thread(forget_staged, record)
             del self.left[staging]

@@ -100,7 +100,7 @@ class CsiNodeInfoManager:
                     raise
 
     async def _csi_node(self) -> Obj:
-        """The CSINode of this Node; one that belongs to an earlier Node of the same name is replaced."""
+        """Returns this Node's CSINode, creating it if it is missing or owned by an earlier Node of the same name."""
         path = f"{CSI_NODES}/{self._node}"
         uid = (await self._api.get(node_path(self._node)))["metadata"]["uid"]
         with tolerate(404):
@@ -120,9 +120,9 @@ def _without_nulls(entry: Obj) -> Obj:
 
 log = logging.getLogger(__name__)
 _REGISTRATION = registration.DESCRIPTOR.services_by_name["Registration"]
-#: Path, inode and time. A plugin that starts again makes a new one in the same place, and ext4 reuses the inode.
+#: (path, inode, mtime). A restarted plugin recreates its socket at the same path, and ext4 reuses the inode.
 Socket = tuple[str, int, int]
-#: The pause after a failure doubles: a plugin that was killed leaves its socket for good.
+#: The retry delay doubles, since a killed plugin leaves its socket behind forever.
 RETRY, MAX_RETRY = 1.0, 30.0
 TIMEOUT = 10.0
 
@@ -139,7 +139,7 @@ class PluginManager:
         devices: DraDriverRegistry | None = None,
         plugins: DevicePlugins | None = None,
     ) -> None:
-        """`notify`: there is a new driver, for which pods may wait. `devices` and `plugins` get those of devices."""
+        """`notify` is called after a plugin registers, since pods may be waiting for it."""
         self._devices, self._plugins = devices, plugins
         self.folder = root / "plugins_registry"
         self._info, self._clock, self._notify = info, clock, notify
@@ -165,7 +165,7 @@ class PluginManager:
         try:
             await self._info.install(name, await self.find(name).node())
         except failures(VolumeError, ValueError) as error:
-            log.warning("cannot find out how many volumes of %s this node can have: %s", name, error)
+            log.warning("cannot refresh the volume attach limit of CSI driver %s: %s", name, error)
 
     async def run(self) -> None:
         """Watches the registration directory for sockets until cancelled."""
@@ -180,7 +180,7 @@ class PluginManager:
                             await self._info.prepare()
                         prepared = True
                     except failures() as error:
-                        log.warning("cannot make this node's CSINode: %s", error)
+                        log.warning("cannot create this node's CSINode: %s", error)
                     is_done = await self._look(group) and prepared
                     await wait_at_most(None if is_done else RETRY, self._wake, self._clock)
 
@@ -204,12 +204,13 @@ class PluginManager:
         delay, logged = RETRY, ""
         while failure := await self._register(socket):
             if failure != logged:
-                log.warning("cannot register the plugin at %s, trying again: %s", socket[0], logged := failure)
+                logged = failure
+                log.warning("cannot register the plugin at %s, trying again: %s", socket[0], failure)
             await self._clock.sleep(delay)
             delay = min(delay * 2, MAX_RETRY)
 
     async def _register(self, socket: Socket) -> str:
-        """Why it must be tried again, or ""."""
+        """Runs the registration handshake. Returns a retryable error message, or "" when done."""
         path, driver = socket[0], None
         channel = Http2Channel(f"unix://{path}")
         try:
@@ -237,7 +238,7 @@ class PluginManager:
             if driver is not None:
                 await driver.close()
         if rejection:
-            log.warning("the plugin at %s is not used: %s", path, rejection)
+            log.warning("rejected the plugin at %s: %s", path, rejection)
         self._notify()
         return ""
 
@@ -247,12 +248,12 @@ class PluginManager:
             try:
                 await self._info.remove(name)
             except failures() as error:
-                log.warning("cannot take CSI driver %s off this node, trying again: %s", name, error)
+                log.warning("cannot unregister CSI driver %s, retrying: %s", name, error)
                 return False
-            log.info("CSI driver %s is gone", name)
+            log.info("unregistered CSI driver %s", name)
         del self._meetings[socket]
         self._published.pop(socket, None)
-        # Drivers of devices are known by the path, which the successor may have by now.
+        # DRA drivers are keyed by socket path, which a new instance may have reused.
         if self._devices is not None and all(other[0] != socket[0] for other in self._meetings):
             self._devices.left(socket[0])
         if socket in self._by_socket:

@@ -21,11 +21,11 @@ PAUSE_SECONDS = 0.2
 
 
 async def merge(client: RestClient, path: str, change: dict[str, Any]) -> None:
-    """Sends a JSON merge patch (RFC 7386) if it changes anything: after a start, webhooks may refuse changes until
-    their pods run. Begins again if the connection ends without a response, since the client may have left a busy
-    apiserver. So `change` must do no harm when it is applied twice.
+    """Sends a JSON merge patch (RFC 7386), unless it is a no-op: after startup, webhooks may deny writes until their
+    pods run.
 
-    Raises StatusError, TransportError.
+    Retries once if the connection closes without a response, since the client may have failed over from a busy
+    apiserver. `patch` must therefore be idempotent. Raises StatusError, TransportError.
     """
 
     async def send() -> None:
@@ -57,16 +57,18 @@ async def apply(client: RestClient, settings: ClusterSettings, ca_pem: str, kube
         path = f"{collection}/{body['metadata']['name']}"
         with tolerate("NotFound"):
             found = (await client.get(path))["metadata"].get("labels") or {}
-            if (
-                found.get(manifests.MANAGED_BY) == manifests.LABELS[manifests.MANAGED_BY]
-            ):  # people make such Services, too
+            # Users may create Services with these names too.
+            if found.get(manifests.MANAGED_BY) == manifests.LABELS[manifests.MANAGED_BY]:
                 await client.delete(path)
     created += await _add_classes(client)
     return created + await _offer_metrics(client, settings)
 
 
 async def _add_classes(client: RestClient) -> int:
-    """Only once in a cluster's life, so that changes by users are kept. Returns how many were created."""
+    """Creates the default classes, only once per cluster so that users' changes are kept.
+
+    Returns the number of objects created.
+    """
     settings = f"/api/v1/namespaces/kube-system/configmaps/{manifests.CLUSTER_SETTINGS}"
     known, created = (await client.get(settings)).get("data", {}), 0
     for mark, name, add in (
@@ -83,13 +85,13 @@ async def _add_classes(client: RestClient) -> int:
 
 
 async def add_storage_class(client: RestClient) -> int:
-    """Returns 0 if there is one already."""
+    """Creates the `standard` StorageClass. Returns 1, or 0 if it already exists."""
     present = msgspec.convert((await client.get(CLASSES))["items"], list[StorageClass])
     return await _create(client, CLASSES, manifests.storage_class(default=default_class(present) is None))
 
 
 async def add_ingress_class(client: RestClient) -> int:
-    """Returns 0 if there is one already."""
+    """Creates the `skiff` IngressClass. Returns 1, or 0 if it already exists."""
     present = (await client.get(manifests.INGRESS_CLASSES))["items"]
     return await _create(client, manifests.INGRESS_CLASSES, manifests.ingress_class(present))
 
@@ -102,8 +104,10 @@ async def _create(client: RestClient, collection: str, body: dict[str, Any]) -> 
 
 
 async def _offer_metrics(client: RestClient, settings: ClusterSettings) -> int:
-    """Registers our server of the metrics API unless there is another one, such as metrics-server, which has only
-    v1beta1: ours looks like its own, so that its manifest can replace it. Returns how many versions were new.
+    """Registers the APIServices of the built-in metrics API. Returns the number created.
+
+    Does nothing if another server is registered, such as metrics-server, which serves only v1beta1. Our APIService
+    mirrors metrics-server's, so that applying its manifest replaces ours.
     """
     created = 0
     for version in ("v1beta1", "v1"):
@@ -129,7 +133,7 @@ async def mark_control_plane(client: RestClient, name: str) -> None:
 
 
 async def wait_for_node(client: RestClient, name: str, clock: Clock, seconds: float) -> str:
-    """ "" when the node is Ready; otherwise its last message."""
+    """Waits for the node to become Ready. Returns "" on success, or the last status message after `timeout` seconds."""
     end = clock.monotonic() + seconds
     said = "it has not registered"
     while clock.monotonic() < end:
@@ -147,7 +151,10 @@ async def wait_for_node(client: RestClient, name: str, clock: Clock, seconds: fl
 
 
 async def wait_for_token(client: RestClient, clock: Clock, seconds: float) -> bool:
-    """Waits until the first account has the token that README's curl example uses. False after the time-out."""
+    """Waits for a ServiceAccount token Secret in kube-system, which the README's curl example uses.
+
+    Returns False on timeout.
+    """
     end = clock.monotonic() + seconds
     query = {"fieldSelector": "type=kubernetes.io/service-account-token"}
     while not (await client.get("/api/v1/namespaces/kube-system/secrets", query)).get("items"):

@@ -48,13 +48,13 @@ def objects(settings: ClusterSettings, ca_pem: str, kubelet_ca_pem: str, server:
 
 
 def scraped(settings: ClusterSettings) -> list[tuple[str, Obj]]:
-    """Where Prometheus finds the components' metrics, for `skiff up --metrics=pods`."""
+    """Returns the objects through which Prometheus discovers the components, for `skiff up --metrics=pods`."""
     ports = settings.ports
     return part("scraped", scheduler=ports.scheduler, controllers=ports.controller_manager, proxy=ports.proxy_metrics)
 
 
 def part(name: str, **values: object) -> list[tuple[str, Obj]]:
-    """The objects of a part of `objects.yaml` with the collection of each."""
+    """Returns (collection path, object) for each object in a section of `objects.yaml`, with `values` substituted."""
     import yaml  # few commands need it
 
     text = Template(Path(__file__).with_name("objects.yaml").read_text()).safe_substitute(values)
@@ -69,7 +69,7 @@ def part(name: str, **values: object) -> list[tuple[str, Obj]]:
 
 
 def cluster_settings(settings: ClusterSettings) -> Obj:
-    """Settings that a host takes over when it joins."""
+    """Returns the ConfigMap with the settings that joining nodes inherit."""
     data = {
         "serviceCIDR": settings.service_cidr,
         "podCIDR": settings.pod_cidr,
@@ -94,7 +94,7 @@ def storage_class(*, default: bool) -> Obj:
 
 
 def ingress_class(present: list[Obj]) -> Obj:
-    """The default, unless one of those that are `present` is."""
+    """Returns skiff's IngressClass, marked as default unless one of `existing` is."""
     annotations = [one["metadata"].get("annotations") or {} for one in present]
     has_default = any(each.get(DEFAULT_INGRESS_CLASS) == "true" for each in annotations)
     chosen = {} if has_default else {DEFAULT_INGRESS_CLASS: "true"}
@@ -108,7 +108,10 @@ def config_map(name: str, data: dict[str, str], namespace: str = "kube-system") 
 
 
 def cluster_info(ca_pem: str, server: str) -> Obj:
-    """A joining node reads this anonymously, and checks it with the CA hash that it was given (kubeadm's format)."""
+    """Returns the cluster-info ConfigMap in kubeadm's format.
+
+    A joining node reads it anonymously and verifies it against its CA hash.
+    """
     import yaml
 
     ca = base64.b64encode(ca_pem.encode()).decode()

@@ -23,7 +23,7 @@ FORMAT = 1
 CONTENTS, SETTINGS, STORE, KEYS = "backup.json", "cluster.json", "store.db", "pki"
 #: Below KEYS: a copy of the EncryptionConfiguration that --extra-config names.
 OWN_ENCRYPTION = "extra-config-encryption.yaml"
-#: The largest size of a file in the archive, except for the store.
+#: Maximum size of a file in the archive, except for the datastore snapshot.
 MAX_BYTES = 16 << 20
 _CHUNK = 1 << 20
 
@@ -53,7 +53,7 @@ class Contents(msgspec.Struct, frozen=True):
 
 
 def write_archive(path: Path, files: Mapping[str, Path], summary: Summary) -> None:
-    """Make the archive of these files, by their names in it. Only the owner can read it."""
+    """Writes an archive that only its owner can read. `files` maps archive member names to source paths."""
     # Read once, since a certificate may be renewed between hashing and archiving.
     small = {name: source.read_bytes() for name, source in files.items() if name != STORE}
 
@@ -91,9 +91,9 @@ def read_contents(path: Path) -> Contents:
 
 
 def unpack(path: Path, folder: Path) -> Contents:
-    """Write the archive's files below `folder`, which is empty. Raises ArchiveError, OSError.
+    """Extracts and verifies the archive into an empty directory.
 
-    After an error some of the files may be there.
+    Raises ArchiveError or OSError, possibly after extracting some files.
     """
     try:
         with tarfile.open(path, "r:") as archive:
@@ -102,20 +102,20 @@ def unpack(path: Path, folder: Path) -> Contents:
             while (entry := archive.next()) is not None:
                 expected = missing.pop(entry.name, None)
                 if expected is None or not _is_expected(entry):
-                    raise ArchiveError(f"it holds {entry.name!r}, which is no part of a backup; use another copy")
+                    raise ArchiveError(f"it contains the unexpected file {entry.name!r}; use another copy")
                 if _extract(archive, entry, folder / entry.name) != expected:
-                    raise ArchiveError(f"it is damaged: the checksum of {entry.name} does not fit; use another copy")
+                    raise ArchiveError(f"it is corrupt: checksum mismatch for {entry.name}; use another copy")
     except (tarfile.TarError, EOFError, ValueError) as error:
-        raise ArchiveError(f"it is damaged or no backup of skiff ({error}); use another copy") from error
+        raise ArchiveError(f"it is corrupt or not a skiff backup ({error}); use another copy") from error
     if missing:
-        raise ArchiveError(f"it is damaged: {min(missing)} is missing; use another copy")
+        raise ArchiveError(f"it is corrupt: {min(missing)} is missing; use another copy")
     return contents
 
 
 def _contents(archive: tarfile.TarFile) -> Contents:
     entry = archive.next()
     if entry is None or entry.name != CONTENTS or not _is_plain(entry) or entry.size > MAX_BYTES:
-        raise ArchiveError("it is no backup of skiff; name a file that `skiff backup` has written")
+        raise ArchiveError("it is not a skiff backup; pass a file written by `skiff backup`")
     file = archive.extractfile(entry)
     assert file is not None
     data = file.read()
@@ -125,17 +125,19 @@ def _contents(archive: tarfile.TarFile) -> Contents:
         if found == FORMAT:
             return msgspec.json.decode(data, type=Contents)
     except msgspec.MsgspecError as error:
-        raise ArchiveError(f"it is damaged: {CONTENTS} is not readable ({error}); use another copy") from error
+        raise ArchiveError(f"it is corrupt: {CONTENTS} is not readable ({error}); use another copy") from error
     raise ArchiveError(f"it has format {found}, and this skiff reads format {FORMAT}; use the skiff that wrote it")
 
 
 def _is_plain(entry: tarfile.TarInfo) -> bool:
-    """No link, device or folder, and no file with holes, whose size says nothing about the archive's."""
+    """Returns False for links, devices, directories and sparse files, which can expand far beyond the archive's
+    size.
+    """
     return entry.type == tarfile.REGTYPE and not entry.issparse()
 
 
 def _is_expected(entry: tarfile.TarInfo) -> bool:
-    """Whether the file belongs into a cluster's folder, and its name does not lead out of it."""
+    """Returns whether the entry belongs in a state directory and its name has no path traversal."""
     if not _is_plain(entry):
         return False
     if entry.name == STORE:

@@ -88,7 +88,7 @@ def newest(backups: Sequence[NodeBackup], node: str) -> NodeBackup:
     candidates = [backup for backup in backups if backup.node == node] or backups
     choose = "choose one with --snapshot; `skiff backup --list --repository ...` shows them"
     if not candidates:
-        raise SettingsError(f"the repository has no backup that fits node {node}; {choose}")
+        raise SettingsError(f"the repository has no backup for node {node}; {choose}")
     if len({(backup.cluster_id, backup.node) for backup in candidates}) > 1:
         raise SettingsError(f"the repository has backups of several clusters or nodes; {choose}")
     last = candidates[-1]

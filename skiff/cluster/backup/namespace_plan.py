@@ -94,7 +94,10 @@ def _is_skipped(saved: Saved, services_with_selector: set[str]) -> bool:
 
 
 def manifest(saved: Saved) -> Obj:
-    """Returns the object without what tied it to its earlier life. Owners are added once their new UIDs are known."""
+    """Returns the object without status and server-assigned fields.
+
+    Owner references are added once the new UIDs are known.
+    """
     body = copy.deepcopy(saved.body)
     body.pop("status", None)
     kept = "name", "namespace", "labels", "annotations", "managedFields"

@@ -56,7 +56,7 @@ class Access(msgspec.Struct, frozen=True):
         """
         password = read_password(password_file)
         if location.startswith("s3://"):
-            raise SettingsError("--repository: name the S3 endpoint as well, like s3:https://HOST/BUCKET")
+            raise SettingsError("--repository: include the S3 endpoint, like s3:https://HOST/BUCKET")
         environment = {name: value for name, value in os.environ.items() if _BACKEND_VARIABLE.fullmatch(name)}
         if _BACKEND.match(location):
             return cls(worker_passwords.location_for(location, password), password, environment)
@@ -74,7 +74,7 @@ class Access(msgspec.Struct, frozen=True):
 
 
 class Restic:
-    """All methods raise ResticError."""
+    """A wrapper around the restic binary. All methods raise ResticError."""
 
     def __init__(self, access: Access, cache: Path | None, say: Callable[[str], None]) -> None:
         if shutil.which("restic") is None:

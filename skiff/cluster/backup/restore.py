@@ -86,7 +86,7 @@ def unpack(file: Path, directory: Path) -> Unpacked:
     except (ArchiveError, SettingsError) as error:
         raise SettingsError(f"{file} cannot be restored: {error}") from error
     if config is None or config.role != "control-plane":
-        raise SettingsError(f"{file} cannot be restored: it holds no settings of a control-plane node")
+        raise SettingsError(f"{file} cannot be restored: it has no control-plane settings")
     return Unpacked(directory, config, contents.summary)
 
 
@@ -170,7 +170,10 @@ def _entries(directory: Path) -> list[Path]:
 
 
 def _datastore_entries(layout: Layout) -> list[Path]:
-    """Leaves out the owner's files on the datastore's disk: `skiff delete` removes whatever was moved aside."""
+    """Returns the datastore's own files.
+
+    Excludes the user's files on that disk, since `skiff delete` removes whatever was moved aside.
+    """
     return [path for path in _entries(layout.etcd) if any(map(path.match, storage.DATASTORE_ENTRIES))]
 
 
@@ -212,7 +215,10 @@ def _stage_encryption(backup: Unpacked, config: ClusterSettings, layout: Layout,
     A file named by --extra-config is never written. It stays in use if it has all keys of the backup.
     """
     own = config.extra_config.get(encryption.FLAG)
-    current = _read(Path(own)) if own else _read(layout.pki / ENCRYPTION) if keeps_keys else b""
+    if own:
+        current = _read(Path(own))
+    else:
+        current = _read(layout.pki / ENCRYPTION) if keeps_keys else b""
     merged = merge_encryption(current, _read(backup.encryption_config))
     if merged:
         write_private(backup.directory / KEYS / ENCRYPTION, merged)

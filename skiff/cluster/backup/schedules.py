@@ -21,8 +21,10 @@ GRACE_SECONDS = 1800.0
 
 
 class RepositorySchedule(schedule.Timing, frozen=True, kw_only=True):
-    """Stored apart from the settings, since it has credentials, and since a restored copy of a cluster must not
-    rotate the backups of the original.
+    """The schedule of backups to a restic repository.
+
+    Stored separately from the settings, since it has credentials, and since a restored copy of a cluster must not
+    rotate the original's backups.
     """
 
     access: Access
@@ -68,9 +70,9 @@ def inspect(config: ClusterSettings, layout: Layout, now: float) -> Iterator[Fin
     uptime = now - supervisor.started if supervisor else 0.0
 
     def timeliness(subject: str, place: object, last: float, interval: float) -> Finding:
-        # After a boot, the backup that is due has not had its chance yet.
+        # Right after boot, a due backup has not had time to run yet.
         is_late = now - last > OVERDUE * interval and uptime > GRACE_SECONDS
-        detail = f"the last, in {place}, is {ages.human(max(0, now - last))} old" if last else f"none in {place} yet"
+        detail = f"the latest in {place} is {ages.human(max(0, now - last))} old" if last else f"none in {place} yet"
         return Finding(subject, not is_late, detail, "a backup is overdue; `skiff logs supervisor` shows why")
 
     if files := config.backup_schedule(layout):

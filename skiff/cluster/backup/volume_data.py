@@ -33,7 +33,7 @@ def check_dedicated(directory: Path) -> None:
     is_ours = any((directory / name).exists() for name in (storage.VOLUMES_MARKER, ".claims"))
     for path in directory.glob("*"):
         if path.name not in (*_IGNORED, ".claims", ".trash") and not (is_ours and path.name.startswith("pvc-")):
-            raise SettingsError(f"--volumes-dir: {directory} has other files ({path.name}); name a new subdirectory")
+            raise SettingsError(f"--volumes-dir: {directory} has other files ({path.name}); use a new subdirectory")
 
 
 @contextmanager
@@ -73,7 +73,7 @@ def check_new_directory(old: Path, new: Path, layout: Layout) -> None:
     """Raises SettingsError unless `new` can become the volumes directory in place of `old`."""
     real = new.resolve()
     if real.is_relative_to(old.resolve()):
-        raise SettingsError(f"{new} is inside the present volumes directory")
+        raise SettingsError(f"{new} is inside the current volumes directory")
     if new != layout.default_volumes and real.is_relative_to(layout.state.resolve()):
         raise SettingsError(f"{new} is inside the state directory; choose a directory outside of it")
     if new.exists() and not new.is_dir():

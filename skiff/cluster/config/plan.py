@@ -1,7 +1,7 @@
-"""The processes of a cluster, with their flags and starting order: a pure function of settings and layout.
+"""Computes a node's processes, their flags and their start order. A pure function of settings and layout.
 
-Flags are upstream's if upstream has them, so readers who know kubeadm's manifests will recognise them. A process starts
-when all processes in its `needs` are ready; readiness is checked as by upstream's probes.
+Flags match upstream's where they exist, as in kubeadm's static pod manifests. A process starts once all its `needs` are
+ready; readiness checks match upstream's probes.
 """
 
 import sys
@@ -26,7 +26,7 @@ CNI_DIRECTORIES = (Path("/usr/lib/cni"), Path("/opt/cni/bin"))
 
 @dataclass(frozen=True, slots=True)
 class Probe:
-    """The process is ready if `url` answers 200, or `socket` accepts a connection."""
+    """A readiness probe: succeeds if `url` returns 200, or if `socket` accepts a connection."""
 
     url: str = ""
     socket: Path | None = None
@@ -48,16 +48,16 @@ class Process:
 
     @property
     def takes_extra_flags(self) -> bool:
-        """Only our own components, which all have the same kind of flags."""
+        """Whether --extra-config applies: only to skiff's own components, which share one flag syntax."""
         return self.argv[1:2] == ("-m",)
 
 
-#: Flags with lists whose order counts, or to which nothing can be added: the user's replace ours.
+#: List flags that are ordered or cannot be extended: the user's value replaces the default.
 REPLACED = {"authorization-mode", "cluster-dns", "etcd-servers", "kubelet-preferred-address-types"}
 
 
 def processes(settings: ClusterSettings, layout: Layout) -> list[Process]:
-    """In starting order; stopping uses the reverse order."""
+    """Returns the node's processes in start order. They stop in reverse order."""
     found: list[Process] = []
     if settings.role == "control-plane":
         found += [] if settings.etcd_servers else [etcd(settings, layout)]
@@ -66,13 +66,13 @@ def processes(settings: ClusterSettings, layout: Layout) -> list[Process]:
         found += [containerd(layout)] if settings.container_runtime != "docker" else []
         found += [cri_shim(settings, layout)] if settings.container_runtime != "containerd" else []
         found.append(kubelet(settings, layout))
-    # Control-plane nodes without pods have it, too: webhooks and aggregated APIs are behind Services, on other nodes.
+    # Also on control-plane nodes without pods, to reach the Services of webhooks and aggregated APIs.
     found.append(kube_proxy(settings, layout))
     if settings.pods:
         found.append(cluster_dns(settings, layout))
     extra = [(name.partition("."), value) for name, value in settings.extra_config.items()]
     for place, process in enumerate(found):
-        # At the end, since the last value of a flag counts. Those of other lists are added to ours.
+        # User flags go last, since the last value wins. Values of other list flags are appended to the defaults.
         given = {flag: value for (service_name, _, flag), value in extra if service_name == process.name}
         argv = [one for one in process.argv if one[2:].partition("=")[0] not in REPLACED & given.keys()]
         argv += profiles.flags(process.name, settings, layout)
@@ -122,7 +122,7 @@ def etcd(settings: ClusterSettings, layout: Layout) -> Process:
         "--listen-metrics-urls=http://127.0.0.1:2381",
         "--patient-prefix=/registry/leases/",
     ]
-    # Ready once the member may vote: a learner does not answer apiservers.
+    # Ready once it is a voting member: a learner does not serve apiservers.
     return Process("etcd", service("etcd_raft", *flags), Probe(url="http://127.0.0.1:2381/readyz"))
 
 
@@ -189,9 +189,12 @@ def controller_manager(settings: ClusterSettings, layout: Layout) -> Process:
         f"--root-ca-file={pki / 'ca.crt'}",
         f"--service-account-private-key-file={pki / 'sa.key'}",
         *(
-            f"--cluster-signing-{signer}-{kind}-file={pki / authority}.{ending}"
-            for signer, authority in SIGNERS.items()
-            for kind, ending in (("cert", "crt"), ("key", "key"))
+            flag
+            for signer, ca_name in SIGNERS.items()
+            for flag in (
+                f"--cluster-signing-{signer}-cert-file={pki / ca_name}.crt",
+                f"--cluster-signing-{signer}-key-file={pki / ca_name}.key",
+            )
         ),
     ]
     return _ours("controller_manager", flags, Probe(url=f"https://127.0.0.1:{port}/healthz"), needs=("apiserver",))
@@ -204,8 +207,10 @@ def scheduler(settings: ClusterSettings, layout: Layout) -> Process:
 
 
 def _led(settings: ClusterSettings, layout: Layout, file: str, port: int) -> tuple[str, ...]:
-    """The flags of components that have a leader. There is only one of each on a host, so a restarted component takes
-    over its own Lease at once. Renewing it less often than upstream saves an idle datastore fsyncs.
+    """Returns the flags shared by the leader-elected components.
+
+    The identity is the node name, so a restarted component reacquires its Lease immediately. Renewing less often than
+    upstream saves fsyncs on an idle datastore.
     """
     kubeconfig, certificate = layout.kubeconfigs / file, _certificate(layout.pki / "kubelet-server")
     return (
@@ -276,8 +281,8 @@ def kubelet(settings: ClusterSettings, layout: Layout) -> Process:
     else:
         flags += _certificate(layout.pki / "kubelet-server")
         if "controller_manager.node-monitor-grace-period" not in settings.extra_config:
-            # Renewed four times within it: twice in the 50 seconds after which a silent node is given up. On a host
-            # that is the only one, this halves what an idle cluster writes to the disk.
+            # The Lease is renewed every 20 s, so twice per 50 s node monitor grace period. This halves the disk writes
+            # of an idle single-node cluster.
             flags.append("--node-lease-duration-seconds=80")
     if settings.volumes_dir:
         flags.append(f"--volumes-dir={settings.volumes_dir}")
@@ -324,5 +329,5 @@ def cluster_dns(settings: ClusterSettings, layout: Layout) -> Process:
 
 
 def cni_directory() -> Path:
-    """Debian's directory, or that of upstream's packages."""
+    """Returns the CNI plugin directory: Debian's or upstream's."""
     return next((directory for directory in CNI_DIRECTORIES if (directory / "bridge").exists()), CNI_DIRECTORIES[0])

@@ -16,7 +16,11 @@ DEFAULT_DELAY = 600.0
 
 
 class Backups(msgspec.Struct, frozen=True, kw_only=True):
-    """`keep`: how many backups of this node stay in `folder`, which nodes may share; "" is the default one."""
+    """A schedule for backup files.
+
+    `keep` is the number of this node's backups to retain in `folder`, which nodes may share. "" is the default
+    directory.
+    """
 
     folder: str
     node: str
@@ -33,9 +37,9 @@ def _beginning(wanted: Backups) -> str:
 
 
 def made(wanted: Backups, now: float) -> list[tuple[float, Path]]:
-    """(time, file) of each backup, the oldest first. Other files in the directory are not ours.
+    """Returns (timestamp, path) of this node's backups, oldest first.
 
-    Files of the future are left out: the clock was wrong then or is wrong now, so nobody knows how old they are.
+    Skips files dated in the future: the clock was or is wrong, so their age is unknown.
     """
     found = []
     for path in Path(wanted.folder).glob(f"{_beginning(wanted)}*.tar"):
@@ -46,7 +50,7 @@ def made(wanted: Backups, now: float) -> list[tuple[float, Path]]:
 
 
 def next_time(wanted: Backups, now: float) -> float:
-    """Wall time; long past if there is no backup yet."""
+    """Returns the Unix time at which the next backup is due, or 0 if there is no backup yet."""
     earlier = made(wanted, now)
     return earlier[-1][0] + wanted.every_seconds if earlier else 0.0
 

@@ -1,8 +1,8 @@
-"""What skiff knows of the cluster on this host: where its files are, and its settings.
+"""The file layout and the settings of this host's node.
 
-skiff uses no paths but those of `Layout`, and never removes anything else. `skiff up` or `skiff join` writes the
-settings, and all other commands read them. A later `skiff up` with other flags changes them if possible; otherwise it
-refuses and names the flag.
+skiff uses and removes only the paths in `Layout`. `skiff up` or `skiff join` writes the settings, and all other
+commands read them. A later `skiff up` with different flags updates them, or fails with an error that names the
+immutable flag.
 """
 
 import fcntl
@@ -28,7 +28,7 @@ MAX_RUN_PATH = 47
 #: Below `pki`: CA, certificate and key for an external etcd.
 EXTERNAL_ETCD_FILES = ("outside-etcd/ca.crt", "outside-etcd/client.crt", "outside-etcd/client.key")
 
-#: Below `pki`: with which keys apiservers encrypt Secrets.
+#: Below `pki`: the EncryptionConfiguration for encryption at rest.
 ENCRYPTION = "encryption.yaml"
 
 
@@ -44,7 +44,7 @@ class Layout:
         self.pki = state / "pki"
         self.kubeconfigs = state / "kubeconfig"
         self.admin_kubeconfig = self.kubeconfigs / "admin.conf"
-        #: Here until components have been told of new kubeconfigs.
+        #: A marker that exists until the components have been notified of renewed kubeconfigs.
         self.renewal = self.kubeconfigs / "renewal.part"
         self.etcd = state / "etcd"
         self.kubelet = state / "kubelet"
@@ -64,10 +64,11 @@ class Layout:
         #: The root filesystems of unprivileged components, and readable copies of code that only its owner may read.
         self.sandboxes, self.code_cache = run / "sandboxes", state / "code-cache"
         self.status = run / "status.json"
-        #: For the next supervisor: the command lines of components that it is not to change, and its own.
+        #: For the next supervisor: the command lines of components that it must not restart yet, and its own command
+        #: line.
         self.held_back, self.next_supervisor = run / "held-back.json", run / "next-supervisor.json"
         self.supervisor_pid = run / "supervisor.pid"
-        #: Here until a restore has ended.
+        #: Exists while a restore is in progress.
         self.unfinished = state / "restore.part"
         self.move_journal = state / "move-journal.json"
         #: What restores have replaced, and the images that the next start loads.
@@ -79,8 +80,9 @@ class Layout:
 
     @classmethod
     def of(cls, state_dir: Path) -> "Layout":
-        """For the default state directory, sockets and logs go to Linux' usual places; for others, into the state
-        directory.
+        """Returns the layout for a state directory.
+
+        The default one uses /run/skiff and /var/log/skiff. Any other also holds the sockets and logs.
         """
         state = state_dir.absolute()
         if state == DEFAULT_STATE:
@@ -89,8 +91,9 @@ class Layout:
 
     @property
     def parts(self) -> tuple[Path, ...]:
-        """All files and directories of skiff. The settings are the last, so that an interrupted removal can be
-        repeated.
+        """All of skiff's files and directories.
+
+        The settings come last, so that an interrupted deletion can be retried.
         """
         first = self.pki, self.kubeconfigs, self.etcd, self.kubelet, self.containerd_root, self.containerd_config
         others = self.cni_configuration, self.shim, self.builds, self.code_cache, self.unfinished, self.run, self.logs
@@ -140,7 +143,7 @@ PURGE = "`skiff delete`, which deletes this host's data,"
 
 
 class SettingsError(Exception):
-    """The text is one sentence for the user that names the flag or file."""
+    """A user-facing error. The message is one sentence that names the flag or file."""
 
 
 class Ports(msgspec.Struct, frozen=True, kw_only=True):
@@ -166,8 +169,8 @@ class ClusterSettings(msgspec.Struct, frozen=True, kw_only=True):
     node_interface: str = ""
     role: Role = "control-plane"
     server: str = ""  # URL of the apiserver as clients of this host reach it
-    service_cidr: str = "10.96.0.0/16"  # or two ranges, one of each IP family; the first one's counts for `node_ip`
-    pod_cidr: str = "10.244.0.0/16"  # the same
+    service_cidr: str = "10.96.0.0/16"  # two CIDRs for dual-stack; the first sets the family of `node_ip`
+    pod_cidr: str = "10.244.0.0/16"  # two CIDRs for dual-stack
     node_cidr_mask: int = 24  # of IPv4
     cluster_domain: str = "cluster.local"
     ports: Ports = Ports()
@@ -176,7 +179,7 @@ class ClusterSettings(msgspec.Struct, frozen=True, kw_only=True):
     etcd_certificates: bool = False  # whether that datastore has certificates of its own; see `pki/external_etcd.py`
     store_peers: Mapping[str, str] = {}  # the datastore's members when this host's member joined them: name -> peer URL
     store_members: tuple[str, ...] = ()  # client URLs of those members
-    #: Whether a second control-plane node was target. None in settings of earlier versions, until it is found out.
+    #: Whether etcd was exposed for a second control-plane node. None in settings of earlier versions, until detected.
     etcd_exposed: bool | None = None
     #: None if --profile was never given, which acts as "default".
     profile: Literal["default", "hardened"] | None = None
@@ -184,14 +187,14 @@ class ClusterSettings(msgspec.Struct, frozen=True, kw_only=True):
     docker_socket: str = "/run/docker.sock"
     pods: bool = True  # whether this host runs a kubelet and a container runtime
     node_labels: Mapping[str, str] = {}
-    registry_mirrors: Mapping[str, str] = {}  # base URL asked in the place of a registry, by its host
+    registry_mirrors: Mapping[str, str] = {}  # registry host -> base URL of its mirror
     load_balancer_pool: tuple[str, ...] = ()  # addresses for Services of type LoadBalancer; empty: those of the nodes
     disabled_addons: tuple[str, ...] = ()  # see `skiff addons`
     history: float = 0  # minimum seconds of history in etcd; 0: the apiserver's default, five minutes
     classic_tokens: bool = True  # whether kube-system/default has a long-lived token and read access
-    metrics: Literal["host", "pods"] = "host"  # from where those of scheduler, controller manager and proxy can be read
+    metrics: Literal["host", "pods"] = "host"  # who can scrape the scheduler, controller manager and kube-proxy
     extra_config: Mapping[str, str] = {}  # additional flags of components: `COMPONENT.FLAG` -> value
-    backups: Backups | None = None  # made at regular times by this host
+    backups: Backups | None = None  # this node's backup schedule
     default_backups: bool = True  # whether the default schedule applies without `backups`
     volumes_dir: str = ""  # where `standard` volumes are; empty: `Layout.default_volumes`
 
@@ -216,17 +219,19 @@ class ClusterSettings(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def versions(self) -> tuple[int, ...]:
-        """IP versions of the pods' addresses, the main one first."""
+        """The IP versions of the pod CIDRs, primary first."""
         return tuple(network.version for network in ranges(self.pod_cidr))
 
     @property
     def everywhere(self) -> str:
-        """What components listen on that others reach by any address of this host."""
+        """The bind address for listening on all interfaces."""
         return "::" if 6 in self.versions else "0.0.0.0"
 
     @property
     def node_cidr_mask_ipv6(self) -> int:
-        """Upstream's /64 if the range is that large, otherwise parts for 256 nodes."""
+        """The IPv6 node CIDR mask size: upstream's /64 if the pod CIDR is large enough, otherwise sized for 256
+        nodes.
+        """
         return max(64, *(one.prefixlen + 8 for one in ranges(self.pod_cidr) if one.version == 6), 0)
 
     def backup_schedule(self, layout: Layout) -> Backups | None:
@@ -243,11 +248,11 @@ class ClusterSettings(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def ranges(cidrs: str) -> list[Network]:
-    """Raises ValueError."""
+    """Parses comma-separated CIDRs. Raises ValueError."""
     return [ipaddress.ip_network(cidr.strip()) for cidr in cidrs.split(",")]
 
 
-#: These cannot change in an existing cluster, since certificates and objects contain them; see `merge` for ranges.
+#: Immutable in an existing cluster, since certificates and objects contain them. `merge` allows adding a second CIDR.
 FIXED = "node_name", "role", "service_cidr", "pod_cidr", "node_cidr_mask", "cluster_domain", "container_runtime", "pods"
 
 
@@ -260,11 +265,11 @@ def validate(settings: ClusterSettings) -> ClusterSettings:
         except ValueError as error:
             raise SettingsError(f"{flag}: {error}") from error
         if len({network.version for network in found[-1]}) < len(found[-1]):
-            raise SettingsError(f"{flag}: {cidrs} has more than one range of an IP family")
+            raise SettingsError(f"{flag}: {cidrs} has more than one CIDR per IP family")
     services, pods = found
     if [one.version for one in services] != [one.version for one in pods][: len(services)]:
         example = "--service-cidr=10.96.0.0/16,fd00:10:96::/112 --pod-cidr=10.244.0.0/16,fd00:10:244::/56"
-        raise SettingsError(f"--pod-cidr: give ranges of the same IP families as for Services, such as {example}")
+        raise SettingsError(f"--pod-cidr: must have the same IP families as --service-cidr, such as {example}")
     for one, other in zip(services, pods, strict=False):
         if one.overlaps(other):
             raise SettingsError(f"--service-cidr: {one} overlaps --pod-cidr {other}")
@@ -277,7 +282,7 @@ def validate(settings: ClusterSettings) -> ClusterSettings:
     for one in pods:
         mask, longest = (settings.node_cidr_mask, 30) if one.version == 4 else (settings.node_cidr_mask_ipv6, 120)
         if not one.prefixlen <= mask <= longest:
-            raise SettingsError(f"--pod-cidr: {one} cannot be cut into a /{mask} for each node")
+            raise SettingsError(f"--pod-cidr: {one} cannot be split into /{mask} node CIDRs")
     try:
         LoadBalancerIPPool(settings.load_balancer_pool)
     except ValueError as error:
@@ -298,11 +303,11 @@ def check_mirrors(mirrors: Mapping[str, str]) -> None:
     for registry, url in mirrors.items():
         if not registry or "/" in registry or not url.startswith(("http://", "https://")):
             given = f"{registry}={url}".rstrip("=")
-            raise SettingsError(f"--registry-mirror: {given!r} is not like docker.io=https://mirror.example:5000")
+            raise SettingsError(f"--registry-mirror: {given!r} must look like docker.io=https://mirror.example:5000")
 
 
 def merge(existing: ClusterSettings | None, node: ClusterSettings, given: frozenset[str]) -> ClusterSettings:
-    """The stored settings, changed by the flags in `given`."""
+    """Returns the stored settings with `changed_fields` taken from `requested`. Raises SettingsError."""
     if existing is None:
         return validate(node)
     changes = {}
@@ -310,7 +315,7 @@ def merge(existing: ClusterSettings | None, node: ClusterSettings, given: frozen
         old, new = getattr(existing, name), getattr(node, name)
         if name in FIXED and old != new and not (name.endswith("_cidr") and new.startswith(f"{old},")):
             flag = "--" + name.replace("_", "-")
-            raise SettingsError(f"{flag}: this cluster has {old}; {PURGE} must come first to make one with {new}")
+            raise SettingsError(f"{flag}: this cluster has {old}; run {PURGE} to recreate it with {new}")
         if name == "volumes_dir" and old != new:
             raise SettingsError(f"--volumes-dir is for a new node; run `skiff volumes move {new}` instead")
         if name == "registry_mirrors":
@@ -328,14 +333,14 @@ def load(path: Path) -> ClusterSettings | None:
         return None
     except msgspec.MsgspecError as error:
         raise SettingsError(
-            f"{path} is not readable as cluster settings: {error}; put back a copy, for example from a backup"
+            f"{path} is not readable as cluster settings: {error}; restore the file, for example from a backup"
         ) from error
 
 
 def of(layout: Layout) -> ClusterSettings:
-    """Raises SettingsError if there is no cluster."""
+    """Returns the stored settings. Raises SettingsError if there is no cluster."""
     if (found := load(layout.settings)) is None:
-        raise SettingsError(f"there is no cluster in {layout.state}; `skiff up` makes one")
+        raise SettingsError(f"there is no cluster in {layout.state}; `skiff up` creates one")
     return found
 
 

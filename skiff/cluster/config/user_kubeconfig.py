@@ -35,7 +35,7 @@ def paths_of_user(environment: Mapping[str, str]) -> list[Path]:
 
 
 def add_context(existing: dict[str, Any] | None, ours: dict[str, Any], name: str) -> dict[str, Any]:
-    """`ours` contains one cluster, user and context; they replace those called `name`."""
+    """Returns `existing` with its cluster, user and context called `name` replaced by those of `new_config`."""
     merged: dict[str, Any] = {"apiVersion": "v1", "kind": "Config", "preferences": {}, **(existing or {})}
     for section in SECTIONS:
         others = [item for item in merged.get(section) or [] if item.get("name") != name]
@@ -45,7 +45,7 @@ def add_context(existing: dict[str, Any] | None, ours: dict[str, Any], name: str
 
 
 def with_context(environment: Mapping[str, str], admin: dict[str, Any] | None) -> Iterator[tuple[Path, dict[str, Any]]]:
-    """The user's kubeconfigs whose context `skiff` leads to the cluster of `admin`. Those that are broken do not."""
+    """Yields the user's kubeconfigs whose `skiff` context points to the cluster of `admin`. Skips invalid files."""
     for path in paths_of_user(environment):
         with contextlib.suppress(KubeConfigError):
             if (existing := read(path)) is not None and leads_to(existing, CONTEXT, admin):
@@ -106,7 +106,7 @@ def remove_context(existing: dict[str, Any], name: str) -> dict[str, Any]:
 
 
 def read(path: Path) -> dict[str, Any] | None:
-    """Raises KubeConfigError if the file exists but is no kubeconfig."""
+    """Returns the parsed kubeconfig, or None if it is missing or empty. Raises KubeConfigError if it is invalid."""
     try:
         content = yaml.safe_load(path.read_text())
     except FileNotFoundError:
@@ -124,7 +124,7 @@ def write(path: Path, content: dict[str, Any]) -> None:
     """Writes atomically with mode 0600: the file has keys, perhaps of other clusters. It gets its directory's owner."""
     from apimachinery.schema.yaml_body import Dumper  # slow to import, and most commands only read
 
-    path = path.resolve()  # a link stays
+    path = path.resolve()  # preserve a symlink
     found = next(place for place in (path, *path.parents) if place.exists())
     owner = found.stat()
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o750)
@@ -132,7 +132,7 @@ def write(path: Path, content: dict[str, Any]) -> None:
     part.unlink(missing_ok=True)  # it may be a link to somewhere else, in a directory where others write
     with os.fdopen(os.open(part, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as file:
         yaml.dump(content, file, Dumper, sort_keys=False)
-    if os.geteuid() == 0:  # others may not, and under sudo the file is the calling user's
+    if os.geteuid() == 0:  # only root can chown; under sudo the file belongs to the calling user
         for made in (part, *(directory for directory in path.parents if found in directory.parents)):
             os.chown(made, owner.st_uid, owner.st_gid, follow_symlinks=False)
     part.replace(path)

@@ -7,7 +7,7 @@ from cri_shim.entry import containerd_config
 from skiff.cluster.config import plan
 from skiff.cluster.config.settings import DEFAULT_STATE, MAX_RUN_PATH, ClusterSettings, Layout, SettingsError
 
-#: Free disk space without which the datastore and the logs cannot begin.
+#: The free disk space that the datastore and the logs need at startup.
 LEAST_BYTES = 16 << 20
 
 
@@ -17,7 +17,7 @@ def check_path(layout: Layout) -> None:
 
 
 def prepare(settings: ClusterSettings, layout: Layout) -> None:
-    """Raises SettingsError if a path cannot be used."""
+    """Creates the node's directories and containerd's configuration. Raises SettingsError if a path cannot be used."""
     check_path(layout)
     for directory, mode in (
         (layout.state, 0o711),
@@ -33,7 +33,7 @@ def prepare(settings: ClusterSettings, layout: Layout) -> None:
             directory.mkdir(parents=True, exist_ok=True)
             directory.chmod(mode)
         except OSError as error:
-            raise SettingsError(f"{directory} cannot be made: {error.strerror}") from error
+            raise SettingsError(f"cannot create {directory}: {error.strerror}") from error
     for link in layout.log_links:
         (layout.logs / link.name).mkdir(exist_ok=True)
         with contextlib.suppress(OSError):  # it is there, or another kubelet has a directory of its own
@@ -52,8 +52,9 @@ def prepare(settings: ClusterSettings, layout: Layout) -> None:
 
 
 def are_left(layout: Layout) -> bool:
-    """Whether the directory has files of skiff without its settings, as after an interrupted removal. In a directory of
-    the user's choice, names like `log` or `etcd` may be anybody's.
+    """Returns whether skiff's files remain without settings, as after an interrupted deletion.
+
+    In a custom state directory, generic names like `log` or `etcd` are ignored, since they may belong to the user.
     """
     certain = (layout.shim, layout.containerd_config, layout.unfinished, layout.node_state)
     return any(part.exists() for part in (layout.parts if layout.state == DEFAULT_STATE else certain))

@@ -1,9 +1,11 @@
-"""A host that loses the cluster's address keeps it for itself: a laptop without a network, or in another one, still has
-its cluster. `skiff up` gives the cluster the host's new address, under which others reach it. A worker is there for
-others, so the supervisor runs that by itself.
+"""Keeps a lost node IP on the loopback interface, so that a laptop that is offline or on another network can still
+reach its cluster.
 
-The address goes to the loopback device, where Linux would answer ARP requests for it on all devices. In another network
-it may be somebody else's, so it has the scope `host`, for which `arp_ignore` = 3 forbids answers (Linux, ip-sysctl).
+`skiff up` moves the cluster to the host's new address. A worker must be reachable, so there the supervisor runs it
+automatically.
+
+Linux would reply to ARP requests for a loopback address on all interfaces, although on another network it may belong to
+another host. So the address gets scope `host`, for which `arp_ignore` = 3 suppresses replies (Linux ip-sysctl).
 """
 
 import json
@@ -19,7 +21,7 @@ from skiff.cluster.host import interfaces
 
 log = logging.getLogger(__name__)
 
-#: Marks an address that is kept.
+#: The label of a fallback address.
 LABEL = "lo:kept"
 #: The node IP of a cluster that is created without any network. RFC 2544 reserves it, so no real host has it.
 OFFLINE_IP = "198.19.255.1"
@@ -30,11 +32,12 @@ ARP_IGNORE = Path("/proc/sys/net/ipv4/conf/all/arp_ignore")
 async def keep(
     addresses: Sequence[str], clock: Clock, move: Callable[[], Awaitable[object]] | None = None, interface: str = ""
 ) -> None:
-    """Forever, or until the host does not let it. `move` is called when the host has had another address for some
-    seconds. IPv6 addresses are left alone. If `interface` is set, only an address on it counts.
+    """Maintains the fallback address until cancelled, or until the host forbids it.
+
+    Calls `on_new_address` once the host has had a different address for two polls. Ignores IPv6 addresses. If `interface` is set, only an address on it counts.
     """
     address, other = next((one for one in addresses if ":" not in one), ""), ""
-    may_be_kept = True  # since an earlier start
+    may_be_kept = True  # left over from an earlier run
     while address:
         if may_be_kept or not has_address(address):
             try:
@@ -53,24 +56,25 @@ def _replacement(interface: str) -> str:
 
 
 def settle(address: str = "") -> bool:
-    """Keeps this address if no device has it, and no other. Returns whether it is kept. Takes a few milliseconds.
+    """Adds `address` to loopback if no interface has it, and removes other fallback addresses. Takes a few
+    milliseconds.
 
-    Raises SettingsError if the host does not let it, as some containers.
+    Returns whether the fallback is in use. Raises SettingsError if the host forbids it, as some containers do.
     """
     listed = _listed()
     kept = {one for one, label in listed if label == LABEL}
     wanted = "" if any(one == address and label != LABEL for one, label in listed) else address
     for one in kept - {wanted}:
         _ip("delete", one)
-        log.info("%s is no longer kept for this host alone", one)
+        log.info("removed fallback address %s from the loopback interface", one)
     if wanted and wanted not in kept:
-        loss = f"this host has lost {wanted}, its cluster's address, and"
+        loss = f"this host has lost its node IP {wanted} and"
         try:
             _answer("0", "3")
             _ip("add", wanted, "scope", "host", "label", LABEL)
         except OSError as error:
-            raise SettingsError(f"{loss} cannot keep it: {error}") from None
-        log.warning("%s keeps it for itself; see `skiff doctor`", loss)
+            raise SettingsError(f"{loss} cannot add it to the loopback interface: {error}") from None
+        log.warning("%s keeps it on the loopback interface; see `skiff doctor`", loss)
     elif kept and not wanted:
         _answer("3", "0")
     return bool(wanted)
@@ -81,14 +85,15 @@ def is_kept(address: str) -> bool:
 
 
 def _answer(before: str, after: str) -> None:
-    """Leaves other settings alone."""
+    """Sets `arp_ignore` to `value` only if it is `expected`, to preserve custom settings."""
     if ARP_IGNORE.read_text().strip() == before:
         ARP_IGNORE.write_text(after)
 
 
 def _listed() -> set[tuple[str, str]]:
-    """The host's IPv4 addresses with their labels, which are devices as a rule. pyroute2, by which kube_proxy holds
-    others, would stay in the supervisor's memory.
+    """Returns the host's IPv4 addresses with their labels, usually interface names.
+
+    Runs `ip`, since importing pyroute2 would increase the supervisor's memory use.
     """
     done = subprocess.run(["ip", "-json", "-4", "address"], capture_output=True, check=False)
     links = json.loads(done.stdout or "[]")

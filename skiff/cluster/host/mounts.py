@@ -41,7 +41,7 @@ def unmount(layout: Layout) -> None:
         table = mount_table.read()
         if point in mount_table.self_binds(table):
             if mount_table.points_below(point, table):
-                continue  # the owner's disks would be detached with it
+                continue  # the user's disks would be detached with it
             _detach(point)
         with suppress(OSError):  # a node with a full disk must stop, too
             record.discard(layout, record.MOUNT, point)

@@ -26,7 +26,8 @@ TOOLS = {
     "haproxy": "haproxy",
     "CNI plugins": "containernetworking-plugins",
 }
-#: A host without a network still has their addresses. IPv4 addresses are labelled with their device.
+#: Virtual interfaces, which keep their addresses while the host is offline. IPv4 addresses are labelled with their
+#: interface.
 INNER_DEVICES = (BRIDGE, "skiff-vxlan", "skiff-wg", "docker0", "cni0", "flannel.", fallback_address.LABEL)
 CGROUPS = Path("/sys/fs/cgroup")
 CONTAINER_TOOLS = ("containerd", "containerd-shim-runc-v2", "runc", "mount", "haproxy", "CNI plugins")
@@ -44,14 +45,14 @@ class Finding:
 
 
 def _needed(pods: bool) -> dict[str, str | None]:
-    """Where each tool is; None if it is missing."""
+    """Returns the path of each required tool, or None if it is missing."""
     plugins = next((str(directory) for directory in CNI_DIRECTORIES if (directory / "bridge").exists()), None)
     tools = [tool for tool in TOOLS if pods or tool not in CONTAINER_TOOLS]
     return {tool: plugins if tool == "CNI plugins" else shutil.which(tool) for tool in tools}
 
 
 def need_tools(pods: bool) -> None:
-    """Raises SettingsError that names what is missing. Without `pods` the host runs no containers, and needs less."""
+    """Raises SettingsError listing the missing tools. Container tools are only required if `pods` is set."""
     missing = {tool: TOOLS[tool] for tool, path in _needed(pods).items() if path is None}
     if missing:
         packages = " ".join(sorted(set(missing.values())))
@@ -67,12 +68,12 @@ def has_ipv6() -> bool:
 
 def lacks(version: int) -> str:
     if version == 6 and not has_ipv6():
-        return "IPv6 is off on this host (sysctl net.ipv6.conf.all.disable_ipv6)"
-    return f"this host has no IPv{version} address but loopback"
+        return "IPv6 is disabled on this host (sysctl net.ipv6.conf.all.disable_ipv6)"
+    return f"this host has no IPv{version} address other than loopback"
 
 
 def primary_ip(version: int = 4, but: Sequence[str] = ()) -> str | None:
-    """The address from which this host reaches others; otherwise the first global one of a device not in `but`."""
+    """Returns the host's outbound address, or else the first global address of an interface not in `excluded`."""
     if found := outward_address(version):
         return found
     from pyroute2 import IPRoute  # imported late: rarely needed, and slow to import
@@ -88,7 +89,7 @@ def primary_ip(version: int = 4, but: Sequence[str] = ()) -> str | None:
 
 
 def port_owner(address: str, port: int) -> str | None:
-    """None if `port` is free; otherwise a sentence that it is in use."""
+    """Returns an error message if the port is in use, otherwise None."""
     with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
@@ -99,18 +100,21 @@ def port_owner(address: str, port: int) -> str | None:
 
 
 def as_root(command: str = "") -> str:
-    """The command to type as root, by default the present one: sudo finds no programs in a virtual environment."""
+    """Returns the sudo command line for `command`, by default the current one.
+
+    Uses a full path, since sudo ignores virtual environments.
+    """
     return f"`sudo {program()} {command or shlex.join(sys.argv[1:])}`"
 
 
 def need_root(why: str) -> None:
-    """Raises SettingsError for all other users."""
+    """Raises SettingsError unless running as root."""
     if os.geteuid() != 0:
         raise SettingsError(f"{why}; run {as_root()}")
 
 
 def program() -> str:
-    """How to call this program, from any directory."""
+    """Returns the command that runs skiff from any directory."""
     name = sys.argv[0]
     if name.endswith("__main__.py"):
         return f"{sys.executable} -m skiff"
@@ -118,22 +122,22 @@ def program() -> str:
 
 
 def inspect_host(pods: bool = True) -> list[Finding]:
-    """Without `pods` the host runs no containers."""
+    """Runs the host checks of `skiff doctor`. Container requirements are only checked if `pods` is set."""
     found = [Finding("root", os.geteuid() == 0, f"running as uid {os.geteuid()}", f"run as root: {as_root('up')}")]
     for tool, path in _needed(pods).items():
         found.append(Finding(tool, path is not None, path or "not found", f"apt-get install {TOOLS[tool]}"))
     address, advice = primary_ip(), "a cluster works on this host alone; other nodes need a network"
-    found += [Finding("address", address is not None, address or "no address but loopback", advice, fatal=False)]
+    found += [Finding("address", address is not None, address or "loopback only", advice, fatal=False)]
     if (CGROUPS / "cgroup.controllers").exists():
         have, version = (CGROUPS / "cgroup.controllers").read_text().split(), "v2"
     else:
         have, version = [path.name for path in CGROUPS.iterdir()] if CGROUPS.exists() else [], "v1"
     said, advice = version, ""
     if lacking := ", ".join(name for name in ("cpu", "memory", "pids") if name not in have):
-        said = f"{version}, without {lacking}: the kernel or its command line withholds them"
-        advice = "on a Raspberry Pi, add `cgroup_enable=memory` to the line in /boot/firmware/cmdline.txt, and boot"
+        said = f"{version}, without {lacking}: disabled in the kernel or on its command line"
+        advice = "on a Raspberry Pi, add `cgroup_enable=memory` to the line in /boot/firmware/cmdline.txt, and reboot"
     elif pods and version == "v1":
-        said = "v1: a container that runs out of memory may lose one process, and continue without it"
+        said = "v1: the OOM killer may kill a single process and leave its container running"
         advice = "boot with `systemd.unified_cgroup_hierarchy=1`"
     found.append(Finding("cgroups", said == version, said, advice, fatal=bool(lacking)))
     # Limits that cause confusing errors when they are exhausted, such as `too many open files` from inotify.
@@ -150,18 +154,18 @@ def inspect_host(pods: bool = True) -> list[Finding]:
 
 
 def _inspect_options(pods: bool) -> Iterator[Finding]:
-    """What only some pods or clusters need."""
+    """Checks features that only some pods or clusters need."""
     from cri_shim.entry import apparmor_profile, has_user_namespaces, runc_features  # late: slow, and rarely needed
 
     if pods and (runc := shutil.which("runc")):
         yield Finding("runc version", *runc_advisories.inspect(runc), runc_advisories.ADVICE, fatal=False)
     if pods:
         there = has_user_namespaces(runc_features())
-        said = "pods can have them" if there else "pods with `hostUsers: false` do not start"
+        said = "supported" if there else "pods with `hostUsers: false` do not start"
         yield Finding("user namespaces", there, said, "they need runc 1.2 and Linux 6.3, or newer", fatal=False)
         there = not apparmor_profile.is_enabled() or apparmor_profile.find_parser() is not None
-        said = "fine" if there else "the kernel has it, but containers run without a profile"
+        said = "ok" if there else "enabled in the kernel, but containers run without a profile"
         advice = "apt-get install apparmor; then `skiff down` and `skiff up`"
         yield Finding("AppArmor", there, said, advice, fatal=False)
-    said = "on" if has_ipv6() else "off: clusters with IPv6 addresses cannot have this host"
+    said = "on" if has_ipv6() else "off: this host cannot be part of an IPv6 or dual-stack cluster"
     yield Finding("IPv6", has_ipv6(), said, "sysctl -w net.ipv6.conf.all.disable_ipv6=0", fatal=False)

@@ -39,7 +39,7 @@ async def _get(probe: Probe, certificate: tuple[Path, Path] | None) -> int:
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     if certificate is not None:
         context.load_cert_chain(*certificate)
-    # Without the environment's proxies, which know nothing of this host.
+    # Ignore HTTP(S)_PROXY: probes are local.
     async with httpx.AsyncClient(verify=context, timeout=TIMEOUT_SECONDS, trust_env=False) as client:
         return (await client.get(probe.url)).status_code
 

@@ -17,7 +17,8 @@ from skiff.cluster.config.settings import Layout, SettingsError
 MOUNT, LINK, NFT_TABLE = "mount", "link", "nft-table"
 #: Routes, iptables rules and addresses, which components create at run time and label as skiff's.
 LABELLED = "labelled"
-#: Facts: the node's name once it belongs to a cluster, the owner's mount points that hold its data, and its volumes.
+#: Other entries: the node's name once it belongs to a cluster, the user's mount points that hold its data, and its
+#: volumes directory.
 NODE, REQUIRED_MOUNT, VOLUMES = "node", "required-mount", "volumes-directory"
 #: What the owner had in a custom state directory before the node existed, as percent-encoded relative paths.
 PREEXISTING = "preexisting"

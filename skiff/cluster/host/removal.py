@@ -14,7 +14,9 @@ from skiff.cluster.host import directories, record, storage
 
 
 def record_preexisting(layout: Layout) -> None:
-    """Records what the owner has under names like `log` or `builds` before a node is created, so that it is kept."""
+    """Records the user's files under names like `log` or `builds` before a node is created, so that deletion keeps
+    them.
+    """
     if layout.settings.exists() or directories.are_left(layout) or node_state.load(layout).stage != "new":
         return
     if record.names(layout, record.NODE):  # these are the remains of a damaged node

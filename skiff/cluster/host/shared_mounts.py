@@ -17,7 +17,10 @@ log = logging.getLogger(__name__)
 
 
 def commands(directory: Path, mountinfo: str) -> list[list[str]]:
-    """None if nothing has to be done, or if mounts below the directory would be hidden: then a later start does it."""
+    """Returns the commands that make `directory` a shared mount.
+
+    Empty if it already is, or if they would hide mounts below it; a later start then retries.
+    """
     _, options = mount_table.mount_of(str(directory), mountinfo)
     if any(option.startswith("shared:") for option in options) or mount_table.points_below(str(directory), mountinfo):
         return []

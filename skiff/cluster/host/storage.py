@@ -109,9 +109,9 @@ def missing_settings(layout: Layout) -> SettingsError:
 def check_volumes(layout: Layout) -> None:
     """Fails if the volumes directory has disappeared or been emptied."""
     directory = volumes_directory(layout)
-    if node_state.load(layout).has_volumes_directory and not {path.name for path in directory.glob("*")} - {
-        "lost+found"
-    }:
+    if not node_state.load(layout).has_volumes_directory:
+        return
+    if all(path.name == "lost+found" for path in directory.glob("*")):
         raise SettingsError(
             f"the volumes in {directory} are missing. If their disk is not mounted, mount it. "
             f"Otherwise run `skiff restore` with a backup that has volumes, or {ACCEPT} to start without them"
@@ -161,7 +161,10 @@ def write_marker(directory: Path, hosts: list[str]) -> None:
 
 
 def _this_host() -> str:
-    """A replacement host may have the same name, and a cloned one the same ID, which machine-id(5) says to hash."""
+    """Returns the hostname with a hash of machine-id(5).
+
+    Neither is unique alone: a replacement host may reuse the name, and a clone the ID.
+    """
     machine = hashlib.sha256(f"skiff {text_of(Path('/etc/machine-id'))}".encode()).hexdigest()
     return f"{os.uname().nodename} ({machine[:8]})"
 

@@ -22,7 +22,7 @@ NOTIFY_SOCKET = "NOTIFY_SOCKET"
 
 
 def text(layout: Layout, python: str = sys.executable) -> str:
-    """Returns the unit file. Raises SettingsError for a path that systemd cannot take."""
+    """Returns the unit file. Raises SettingsError for a path that systemd does not support."""
     paths = {
         *(path.resolve() for path in storage.data_directories(layout)),
         *record.names(layout, record.REQUIRED_MOUNT),
@@ -33,10 +33,10 @@ def text(layout: Layout, python: str = sys.executable) -> str:
 
 
 def _quoted(path: Path | str, *, in_command: bool = True) -> str:
-    """Systemd replaces `%x` everywhere, and `$x` and spaces in commands. Raises SettingsError."""
+    """Escapes a path for a unit file: `%` everywhere, `$` and spaces in commands. Raises SettingsError."""
     written = str(path).replace("%", "%%")
     if any(character in written for character in "\"'\\\n"):
-        raise SettingsError(f"systemd takes no path with quotes: {path}")
+        raise SettingsError(f"systemd does not support paths with quotes: {path}")
     if not in_command:
         return written
     written = written.replace("$", "$$")
@@ -95,7 +95,7 @@ def uninstall(layout: Layout, directory: Path = FOLDER) -> bool:
 
 
 def systemd_runs() -> bool:
-    """As `sd_booted` finds out."""
+    """Returns whether the host was booted with systemd, like sd_booted(3)."""
     return Path("/run/systemd/system").is_dir()
 
 
@@ -124,13 +124,13 @@ def _query(*words: str) -> str:
 
 
 def start(*, wait: bool) -> None:
-    """With `wait` it returns when all components are ready. Raises SettingsError."""
+    """Starts the unit. With `wait`, blocks until all components are ready. Raises SettingsError."""
     _systemctl("reset-failed", UNIT, check=False)
     _systemctl("start", *([] if wait else ["--no-block"]), UNIT)
 
 
 def stop() -> None:
-    """Returns when everything has ended. Raises SettingsError."""
+    """Stops the unit and waits for its processes to exit. Raises SettingsError."""
     _systemctl("stop", UNIT)
 
 

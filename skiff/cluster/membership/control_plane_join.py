@@ -23,7 +23,7 @@ async def fetch(client: RestClient, target: JoinTarget, key: str) -> SharedKeys:
     except StatusError as error:
         if error.code in (403, 404):
             raise SettingsError(
-                "--token: it is for workers; create one with `skiff token create --control-plane`"
+                "--token: this token is for workers; create one with `skiff token create --control-plane`"
             ) from error
         raise SettingsError(f"{target.server} rejected the request: {error.message}") from error
     except httpx.TransportError as error:
@@ -31,7 +31,10 @@ async def fetch(client: RestClient, target: JoinTarget, key: str) -> SharedKeys:
 
 
 def control_plane_settings(learned: ClusterSettings, keys: SharedKeys) -> ClusterSettings:
-    """All control-plane nodes share the apiserver's port: Service default/kubernetes has one for all."""
+    """Returns the settings of a joining control-plane node.
+
+    All apiservers use the same port, since Service default/kubernetes has only one.
+    """
     return msgspec.structs.replace(
         learned,
         role="control-plane",
@@ -43,11 +46,10 @@ def control_plane_settings(learned: ClusterSettings, keys: SharedKeys) -> Cluste
 
 
 async def leave(node: ClusterSettings, layout: Layout) -> str:
-    """Before this host's components stop permanently: take its member out of the datastore, if other control-plane
-    nodes continue.
+    """Removes this node's etcd member before the node is deleted, if other control-plane nodes remain.
 
-    Returns a sentence about it; "" on a worker, and where the datastore ends with this control-plane node. Raises
-    SettingsError where the others could not continue.
+    Returns a message for the user; "" on a worker or on the last member. Raises SettingsError if the others would lose
+    quorum.
     """
     if node.role != "control-plane":
         return ""
@@ -57,19 +59,19 @@ async def leave(node: ClusterSettings, layout: Layout) -> str:
         if not await etcd_members.leave(node, layout):
             return ""
     except OSError as error:
-        return f"the etcd client certificate is unusable ({error}), so no other node was told that this one leaves"
+        return f"the etcd client certificate is unusable ({error}), so this node's etcd member was not removed"
     except RpcError as error:
         if etcd_members.UNHEALTHY in error.message:
             raise SettingsError(
-                "without this host the others would have no majority, because one of them does not respond (`skiff "
-                "status`); start that one first. To remove the whole cluster, run `skiff down`, then this again"
+                "removing this node would lose etcd quorum, because another member is unreachable (see "
+                "`skiff status`); start it first. To delete the whole cluster, run `skiff down`, then retry"
             ) from error
-        return f"the datastore does not respond ({error.message}), so nobody was told that this host leaves"
+        return f"the datastore does not respond ({error.message}), so this node's etcd member was not removed"
     return "the other control-plane nodes continue without this one"
 
 
 async def forget_node(node: ClusterSettings, layout: Layout) -> None:
-    """Delete this host's Node object and version, by another control-plane node: our own apiserver has ended."""
+    """Deletes this node's Node object and version record through another apiserver, since the local one has stopped."""
     try:
         async with RestClient(KubeConfig.load(layout.super_admin_kubeconfig), "skiff") as client:
             await versions.forget(client, node.node_name)

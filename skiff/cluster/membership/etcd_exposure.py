@@ -31,7 +31,7 @@ async def expose(layout: Layout, clock: Clock, say: Say) -> None:
 
 
 async def migrate(layout: Layout, clock: Clock, say: Say) -> None:
-    """Closes the running datastore of an earlier version if it has a single member. Raises SettingsError."""
+    """Restricts an earlier version's single-member datastore to localhost. Raises SettingsError."""
     node = settings.of(layout)
     if node.etcd_exposed is not None or node.role == "worker" or node.etcd_servers:
         return

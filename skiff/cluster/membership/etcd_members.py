@@ -1,8 +1,7 @@
-"""Adds this host's member to the cluster's own datastore when a control-plane node joins, and removes it when the
-control-plane node leaves.
+"""Manages this node's etcd membership when it joins or leaves the control plane.
 
-A new member first learns: it receives all data and has no vote. The others do not wait for it, so a join that fails
-half-way does not endanger the cluster. It gets its vote when it has caught up.
+A new member starts as a learner: it replicates the data but does not vote, so a failed join cannot cost quorum. It is
+promoted once it has caught up.
 """
 
 import asyncio
@@ -23,7 +22,7 @@ CALL_SECONDS = 5.0
 ELECTION_SECONDS = 30.0
 TURN_SECONDS = 90.0
 TOO_MANY, UNHEALTHY = "too many learner members", "unhealthy cluster"
-#: Errors that pass: the new member has not started or not caught up, or the others are electing a leader.
+#: Transient errors: the new member has not started or caught up, or a leader election is in progress.
 PASSING = (Code.FAILED_PRECONDITION, Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED, Code.CANCELLED, Code.NOT_FOUND)
 
 
@@ -36,9 +35,7 @@ def peer_url(settings: ClusterSettings) -> str:
 
 
 def known_urls(settings: ClusterSettings, layout: Layout) -> tuple[str, ...]:
-    """Our own member's, then those of control-plane nodes that joined before and after us: each has an apiserver and a
-    member.
-    """
+    """Returns the client URLs of the local member, then of the other known control-plane nodes."""
     hosts = [urlsplit(url).hostname for url in read_server_urls(layout.kubeconfigs / APISERVERS)]
     later = [f"https://{authority(host, settings.ports.etcd_client)}" for host in hosts if host]
     return tuple(dict.fromkeys([client_url(settings), *settings.store_members, *later]))
@@ -58,10 +55,10 @@ def client(layout: Layout, endpoints: tuple[str, ...]) -> EtcdClient:
 async def add_learner(
     settings: ClusterSettings, layout: Layout, endpoints: tuple[str, ...], clock: Clock
 ) -> ClusterSettings:
-    """Adds this host as a learner, after `remove_previous`. Returns the settings that start it.
+    """Adds this host as a learner, after `remove_previous`. Returns the settings with which it starts.
 
-    Control-plane nodes that join at the same time wait for each other: a datastore has one learner. A join that was cut
-    off may be done again. Raises SettingsError.
+    Concurrent joins wait for each other, since etcd allows one learner at a time. An interrupted join can be retried.
+    Raises SettingsError.
     """
     own = peer_url(settings)
     try:
@@ -76,7 +73,7 @@ async def add_learner(
             others = [one for one in await etcd.members() if own not in one.peer_urls]
     except RpcError as error:
         raise SettingsError(
-            f"the datastore at {', '.join(endpoints)} does not take an additional member: {_why(error)}"
+            f"the datastore at {', '.join(endpoints)} cannot add a member: {_why(error)}"
         ) from error
     return msgspec.structs.replace(
         settings,
@@ -141,11 +138,11 @@ async def remove_previous(
 
 
 async def _add(etcd: EtcdClient, own: str, clock: Clock) -> None:
-    """Tells the datastore to expect a new member at `own`."""
+    """Adds a learner, waiting while another node is joining."""
     end = clock.monotonic() + TURN_SECONDS
     while True:
         try:
-            # One that has just got its vote may not have told its name yet, by which we start beside it.
+            # A newly promoted member may not have published its name yet, which --initial-cluster needs.
             if not all(one.name for one in await etcd.members()):
                 raise RpcError(Code.FAILED_PRECONDITION, TOO_MANY)
             await etcd.add_learner([own])
@@ -165,7 +162,10 @@ def _why(error: RpcError) -> str:
 
 
 async def promote(settings: ClusterSettings, layout: Layout, clock: Clock) -> None:
-    """Returns when this host's member has a vote. Its apiserver waits for that, since learners answer no clients."""
+    """Promotes the local learner once it has caught up.
+
+    The apiserver waits for this, since learners do not serve clients.
+    """
     own = client(layout, (client_url(settings),))
     async with own, client(layout, settings.store_members) as others:
         while True:
@@ -176,16 +176,15 @@ async def promote(settings: ClusterSettings, layout: Layout, clock: Clock) -> No
                 await others.promote(status.header.member_id)
             except RpcError as error:
                 if error.code not in PASSING:
-                    raise SettingsError(f"this host's etcd learner cannot be promoted: {error.message}") from error
+                    raise SettingsError(f"this node's etcd learner cannot be promoted: {error.message}") from error
             await clock.sleep(PAUSE_SECONDS)
 
 
 async def move(earlier: ClusterSettings, settings: ClusterSettings, layout: Layout) -> bool:
-    """Tells the other members this host's new address, before our own member starts. Returns whether they know it; if
-    they do not respond, they may have moved, too. Then the members look for each other
-    (`supervisor/control_plane_discovery.py`).
+    """Updates this member's peer URL on the other members, before it starts with a new node IP.
 
-    A cluster with one member changes its own entry once it runs (`update_peer_url`).
+    Returns False if they are unreachable. They may have moved too, and `supervisor/control_plane_discovery.py` then
+    finds them. A single-member cluster uses `update_peer_url` once it runs.
     """
     here = {earlier.node_ip, settings.node_ip}
     others = tuple(url for url in known_urls(earlier, layout) if urlsplit(url).hostname not in here)
@@ -202,7 +201,7 @@ async def move(earlier: ClusterSettings, settings: ClusterSettings, layout: Layo
 
 
 async def update_peer_url(settings: ClusterSettings, layout: Layout) -> None:
-    """The datastore may still name this host's old address; control-plane nodes that join would look there."""
+    """Replaces the local member's stale peer URL, which joining nodes would otherwise use. Raises SettingsError."""
     try:
         async with client(layout, (client_url(settings),)) as etcd:
             known = await etcd.members()
@@ -211,7 +210,7 @@ async def update_peer_url(settings: ClusterSettings, layout: Layout) -> None:
                 await etcd.update_member(mine.id, [peer_url(settings)])
     except RpcError as error:
         raise SettingsError(
-            f"the datastore does not take this host's address: {error.message}; run this again"
+            f"cannot update the etcd member's peer URL: {error.message}; run this again"
         ) from error
 
 
@@ -220,7 +219,7 @@ class MemberAliveError(Exception):
 
 
 async def is_unreachable(layout: Layout, client_urls: tuple[str, ...], seconds: float) -> bool:
-    """Whether the member there does not respond for so long, or has never started and has no addresses."""
+    """Returns whether the member fails to respond within `timeout` seconds, or has never started and so has no URLs."""
     if not client_urls:
         return True
     try:
@@ -233,9 +232,9 @@ async def is_unreachable(layout: Layout, client_urls: tuple[str, ...], seconds: 
 
 
 async def forget(settings: ClusterSettings, layout: Layout, name: str, force: bool = False) -> bool:
-    """Remove the member called `name`; False where there is none. Raises RpcError and MemberAliveError."""
+    """Removes the member called `name`. Returns False if there is none. Raises RpcError, MemberAliveError."""
     async with client(layout, known_urls(settings, layout)) as etcd:
-        # One that has never started has no name, so its address stands for it.
+        # An unstarted member has no name, so use its address.
         known = {one.name or urlsplit(one.peer_urls[0]).hostname: one for one in await etcd.members()}
         if (lost := known.get(name)) is None:
             return False
@@ -246,7 +245,7 @@ async def forget(settings: ClusterSettings, layout: Layout, name: str, force: bo
 
 
 async def leave(settings: ClusterSettings, layout: Layout) -> bool:
-    """Take this host's member out. False where it is the only one: then the datastore ends with it. Raises RpcError."""
+    """Removes this node's member. Returns False if it is the only member or not a member. Raises RpcError."""
     async with client(layout, known_urls(settings, layout)) as etcd:
         known = await etcd.members()
         mine = next((one for one in known if peer_url(settings) in one.peer_urls), None)

@@ -1,6 +1,4 @@
-"""Finds the leaders: one scheduler and one controller manager work while the others wait, and one etcd member orders
-all writes.
-"""
+"""Finds the current leaders of etcd, the scheduler and the controller manager."""
 
 import asyncio
 from collections.abc import Sequence
@@ -22,7 +20,7 @@ UNKNOWN = "?"
 
 @dataclass(frozen=True, slots=True)
 class Leader:
-    """`remark` reports problems of the other members."""
+    """A component's leader. `remark` describes problems with the other members."""
 
     service: str
     name: str
@@ -30,7 +28,7 @@ class Leader:
 
 
 async def find(settings: ClusterSettings, layout: Layout) -> list[Leader]:
-    """Only on a control-plane node. A component that does not respond within SECONDS is shown as unknown."""
+    """Returns the leaders; unknown for those that time out. Works only on a control-plane node."""
     etcd = [] if settings.etcd_servers else [_of_store(settings, layout)]
     return list(await asyncio.gather(*etcd, *(_of_lease(layout, service) for service in LEASES)))
 
@@ -68,5 +66,5 @@ def etcd_remark(members: int, away: Sequence[str], alarms: Sequence[str]) -> str
     if away:
         remarks.append(f"no response from {', '.join(away)}")
     if any("NOSPACE" in alarm for alarm in alarms):
-        remarks.append("full: delete what is not needed, then it takes writes again within five minutes")
+        remarks.append("full (NOSPACE): delete unneeded objects; writes resume within five minutes")
     return "; ".join(remarks)

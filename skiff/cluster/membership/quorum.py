@@ -1,7 +1,7 @@
-"""Continues with one control-plane node after most of them are lost permanently, so that the datastore has no quorum.
+"""Disaster recovery after losing etcd quorum: continues with a single control-plane node.
 
-Writes that this control-plane node had not received are lost. The other control-plane nodes must not return with their
-old data, since they would form a second cluster.
+Writes that this node had not received are lost. The other control-plane nodes must not return with their old data,
+since they would form a second cluster.
 """
 
 import asyncio
@@ -23,9 +23,9 @@ ANSWER_SECONDS = 5.0
 
 
 async def force_new_cluster(node: ClusterSettings, layout: Layout, clock: Clock, say: Callable[[str], None]) -> None:
-    """Raises SettingsError."""
+    """Restarts etcd once with --force-new-cluster, making this node its only member. Raises SettingsError."""
     if node.etcd_servers:
-        raise SettingsError("the datastore is outside the cluster: start one of its members with --force-new-cluster")
+        raise SettingsError("the datastore is external: start one of its members with --force-new-cluster")
     storage.check(layout)
     await _check_others(node, layout)
     alone = msgspec.structs.replace(node, store_peers={}, store_members=())
@@ -45,13 +45,11 @@ async def force_new_cluster(node: ClusterSettings, layout: Layout, clock: Clock,
 async def _check_others(node: ClusterSettings, layout: Layout) -> None:
     urls = [url for url in etcd_members.known_urls(node, layout) if urlsplit(url).hostname != node.node_ip]
     silent = await asyncio.gather(*(etcd_members.is_unreachable(layout, (url,), ANSWER_SECONDS) for url in urls))
-    if there := [
-        str(urlsplit(url).hostname) for url, is_unreachable in zip(urls, silent, strict=True) if not is_unreachable
-    ]:
+    reachable = [url for url, is_down in zip(urls, silent, strict=True) if not is_down]
+    if reachable:
         raise SettingsError(
-            f"the control-plane node at {there[0]} responds. Start enough nodes for a quorum; "
-            "if they are lost, run `skiff "
-            "delete` on those that still respond, which deletes their data, and then this again"
+            f"the control-plane node at {urlsplit(reachable[0]).hostname} responds. Start enough nodes for a quorum; "
+            "if they are lost, run `skiff delete` on those that still respond, which deletes their data, then retry"
         )
 
 

@@ -1,9 +1,8 @@
-"""How a host that wants to join comes to know the cluster: first its CA, then its settings.
+"""Bootstrap token discovery: a joining node fetches the cluster's CA, then its settings.
 
-`discover` reads ConfigMap cluster-info anonymously and checks it twice: the hash from the command line must match the
-CA's key, and the signature, made with the secret part of the token, must match the document (kubeadm's format).
-Nothing secret is sent before both checks have passed. After that, every connection is verified with the CA, and
-`cluster/pki/worker_certificates.py` requests certificates. Each possible rejection is explained in one sentence.
+`discover` reads the cluster-info ConfigMap anonymously and verifies it as kubeadm does: --ca-hash must match the CA's
+public key, and the signature must match the token's secret. No secret is sent before both checks pass. Later
+connections are verified against the CA, and `cluster/pki/worker_certificates.py` requests certificates.
 """
 
 import base64
@@ -66,10 +65,10 @@ def server_url(server: str) -> str:
 
 
 def invitation(server: str, token: str, ca_hash: str, ca_data: str = "") -> JoinTarget:
-    """Raises SettingsError that names the wrong flag."""
+    """Validates the flags of `skiff join`. Raises SettingsError naming the invalid flag."""
     found = server_url(server)
     if not TOKEN.fullmatch(token):
-        raise SettingsError("--token: not of the form abcdef.0123456789abcdef; `skiff token create` makes one")
+        raise SettingsError("--token: not of the form abcdef.0123456789abcdef; `skiff token create` creates one")
     if not _HASH.fullmatch(ca_hash):
         raise SettingsError("--ca-hash: not of the form sha256:<64 hex digits>; `skiff token create` prints it")
     try:
@@ -99,7 +98,7 @@ async def discover(target: JoinTarget, clock: Clock, client: RestClient | None =
             if clock.monotonic() >= end:
                 raise SettingsError(
                     "--token: cluster-info is not signed with it: it is wrong or has expired, or lacks the usage "
-                    "`signing`; `skiff token create` on the control plane makes a new one"
+                    "`signing`; `skiff token create` on the control plane creates a new one"
                 )
             await clock.sleep(PAUSE_SECONDS)
     except StatusError as error:
@@ -109,7 +108,7 @@ async def discover(target: JoinTarget, clock: Clock, client: RestClient | None =
                 "prints the whole command"
             ) from error
         raise SettingsError(
-            f"{target.server} does not show its CA ({error.message}); `skiff up` there publishes it"
+            f"{target.server} does not publish its CA ({error.message}); `skiff up` there publishes it"
         ) from error
     except (httpx.TransportError, ValueError) as error:
         raise SettingsError(
@@ -136,13 +135,13 @@ def verified_ca(config_map: dict[str, Any], target: JoinTarget) -> bytes:
         encoded = document["clusters"][0]["cluster"]["certificate-authority-data"]
         shown = x509.load_pem_x509_certificates(base64.b64decode(encoded, validate=True))
     except (KeyError, IndexError, TypeError, ValueError, yaml.YAMLError) as error:
-        raise SettingsError(f"what {target.server} shows as cluster-info names no CA") from error
+        raise SettingsError(f"the cluster-info of {target.server} contains no CA") from error
     have = {each.public_bytes(Encoding.PEM): spki_hash(each.public_bytes(Encoding.PEM)) for each in shown}
     vouched = [pem for pem, found in have.items() if hmac.compare_digest(found, target.ca_hash)]
     if not vouched:
         raise SettingsError(
             f"--ca-hash: the CA of {target.server} has the hash {next(iter(have.values()))}, not "
-            f"{target.ca_hash}: another cluster responds there, or somebody in between; nothing was sent to it"
+            f"{target.ca_hash}: this is another cluster or a man-in-the-middle; no credentials were sent"
         )
     return b"".join(vouched)
 
@@ -201,9 +200,9 @@ async def is_ready(client: RestClient, name: str) -> bool:
 
 def _refused(error: StatusError, target: JoinTarget) -> str:
     if error.code == 401:
-        return "--token: it is wrong or has expired; `skiff token create` on the control plane makes a new one"
+        return "--token: it is wrong or has expired; `skiff token create` on the control plane creates a new one"
     if error.code == 403:
-        return f"--token: it does not allow joining ({error.message}); `skiff token create` makes one that does"
+        return f"--token: it does not allow joining ({error.message}); `skiff token create` creates one that does"
     return f"{target.server} rejected the request: {error.message}"
 
 
@@ -214,16 +213,16 @@ def _unverified(error: httpx.TransportError, target: JoinTarget) -> str:
     if isinstance(cause, ssl.SSLCertVerificationError):
         host = urlsplit(target.server).hostname
         return (
-            f"--server: the certificate of {target.server} does not hold for it ({cause.verify_message}); "
+            f"--server: the certificate of {target.server} is not valid ({cause.verify_message}); "
             f"`skiff up --apiserver-name {host}` on the control plane adds a name"
         )
     return f"--server: {target.server} stopped responding: {error}"
 
 
 async def follow(node: ClusterSettings, layout: Layout, server: str, clock: Clock) -> ClusterSettings:
-    """For a worker whose control plane has moved to the URL `server`: returns the settings with it.
+    """Points a worker at its control plane's new URL. Returns the updated settings.
 
-    Raises SettingsError where another cluster, or none, answers there.
+    Raises SettingsError if `server` is unreachable or is another cluster.
     """
     try:
         own = KubeConfig.load(layout.kubeconfigs / FILES[0])
@@ -234,8 +233,8 @@ async def follow(node: ClusterSettings, layout: Layout, server: str, clock: Cloc
             await client.get(f"/api/v1/nodes/{node.node_name}")
     except (StatusError, httpx.TransportError) as error:
         raise SettingsError(
-            f"--server: this host belongs to {node.server}, and what responds at {server} is not that cluster "
-            f"({error}); {PURGE} makes it leave"
+            f"--server: this host belongs to {node.server}, and {server} is not that cluster "
+            f"({error}); run {PURGE} to leave it"
         ) from error
     for name in FILES:
         lead(layout.kubeconfigs / name, server)

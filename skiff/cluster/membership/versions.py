@@ -28,7 +28,7 @@ PACKAGES = (
 
 
 def own() -> str:
-    """Equal for all installations of the same sources."""
+    """Returns a hash of this installation's sources, which serves as its version."""
     sums = sorted(hashlib.sha256(path.read_bytes()).digest() for path in _sources())
     return hashlib.sha256(b"".join(sums)).hexdigest()[:12]
 
@@ -43,7 +43,9 @@ def _sources() -> Iterator[Path]:
 
 
 def of_components(layout: Layout) -> str:
-    """The version that the components here run; "" if they run several, or one that was changed since they started."""
+    """Returns the version of the running components; "" if they differ, or if the sources changed after they
+    started.
+    """
     changed = max(path.stat().st_mtime for path in _sources())
     ours = [each for each in status.processes(layout.status) if each.argv[1:2] == ["-m"]]
     are_new = [each.argv[0] == sys.executable and each.since > changed for each in ours]
@@ -59,12 +61,15 @@ def outdated(layout: Layout) -> list[str]:
 
 
 async def note(client: RestClient, node_name: str, version: str) -> None:
-    """Raises StatusError, TransportError."""
+    """Records a control-plane node's version. Raises StatusError, TransportError."""
     await merge(client, PATH, {"data": {PREFIX + node_name: version}})
 
 
 async def forget(client: RestClient, node_name: str) -> bool:
-    """False if there is no such control-plane node. Raises StatusError, TransportError."""
+    """Removes a control-plane node's version record.
+
+    Returns False if there is none. Raises StatusError, TransportError.
+    """
     if node_name not in await _noted(client):
         return False
     await merge(client, PATH, {"data": {PREFIX + node_name: None}})
@@ -78,13 +83,13 @@ async def check_control_plane(node: ClusterSettings, layout: Layout) -> None:
             noted = await _noted(client)
     except (StatusError, httpx.TransportError) as error:
         raise SettingsError(
-            f"{node.server} does not tell which version the control-plane nodes run: {error}"
+            f"cannot read the control-plane nodes' versions from {node.server}: {error}"
         ) from error
     others = sorted(name for name, version in noted.items() if version != own())
     if others or not noted:
         who = ", ".join(others) or node.server
         raise SettingsError(
-            f"control-plane nodes come first, and {who} runs another version than this; run `skiff upgrade` there"
+            f"upgrade the control plane first: {who} runs a different version; run `skiff upgrade` there"
         )
 
 

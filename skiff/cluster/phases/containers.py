@@ -25,7 +25,7 @@ async def stop_pods(node: ClusterSettings, layout: Layout, max_grace: int | None
     try:
         for runtime in runtimes:
             if not await _ensure_running(runtime, layout, clock):
-                say(f"{runtime.name} does not start; see `skiff logs {runtime.name}`")
+                say(f"{runtime.name} failed to start; see `skiff logs {runtime.name}`")
                 return False
         endpoint = node.extra_config.get("kubelet.container-runtime-endpoint", f"unix://{runtimes[-1].probe.socket}")
         kubeconfig = layout.kubeconfigs / "kubelet.conf"

@@ -137,11 +137,11 @@ def _preflight(run: Join) -> None:
         raise SettingsError(f"this host has a control plane of its own in {layout.state}; {PURGE} removes it")
     if existing.role == "worker" and options.certificate_key:
         raise SettingsError(
-            f"this host is a worker of {existing.server}; {PURGE} must come first to make it a control-plane node"
+            f"this host is a worker of {existing.server}; run {PURGE} before making it a control-plane node"
         )
     if (name := options.node_name) and name != existing.node_name:
         raise SettingsError(
-            f"--node-name: this node has {existing.node_name}; {PURGE} must come first to join as {name}"
+            f"--node-name: this node has {existing.node_name}; run {PURGE} before joining as {name}"
         )
     adoption.adopt(layout)
 
@@ -152,7 +152,7 @@ async def _discover(run: Join) -> None:
     own_names = [run.existing.node_name] if run.existing else record.names(run.layout, record.NODE)
     name = options.node_name or next(iter(own_names), os.uname().nodename.lower())
     run.ca = await discover(target, run.clock)
-    run.say("the cluster's CA matches --ca-hash, and the token has signed it")
+    run.say("the cluster's CA matches --ca-hash, and the token's signature is valid")
     async with run.client() as client:
         learned = await token_discovery.learn(client, target, name, rejoining=name in own_names)
         run.cluster_id = await identity.published(client)
@@ -161,13 +161,13 @@ async def _discover(run: Join) -> None:
     known = node_state.load(run.layout).cluster_id
     is_same = known == run.cluster_id if known and run.cluster_id else False
     if (run.existing or node_state.has_datastore(run.layout)) and not (is_same or _has_same_ca(run)):
-        raise SettingsError(f"--ca-hash: this host belongs to another cluster; {PURGE} makes it leave")
+        raise SettingsError(f"--ca-hash: this host belongs to another cluster; run {PURGE} to leave it")
     run.node = await asyncio.to_thread(node_ip.select, run.existing or learned, options.node_ip or "", target.server)
     if run.existing is None:
         await asyncio.to_thread(cidrs.check_joinable, run.node)
     if options.certificate_key:
         if run.keys.files["ca.crt"].encode().strip() != run.ca.strip():
-            raise SettingsError("the uploaded keys are of another CA; run `skiff token create --control-plane` again")
+            raise SettingsError("the uploaded keys have another CA; run `skiff token create --control-plane` again")
         pods = run.existing.pods if run.existing else options.pods
         run.node = msgspec.structs.replace(control_plane_join.control_plane_settings(run.node, run.keys), pods=pods)
 
@@ -208,7 +208,10 @@ def _write_keys(run: Join) -> None:
 
 
 async def _remove_old_member(run: Join) -> None:
-    """Its success proves that the others have a quorum, and so all acknowledged data, without this node."""
+    """Removes this node's previous etcd member.
+
+    Success proves that the others have quorum, and so all acknowledged data.
+    """
     if not run.node.etcd_servers:
         await etcd_members.remove_previous(run.node, run.existing, run.layout, run.keys.members, run.clock)
 
@@ -239,7 +242,7 @@ async def _rejoin_worker(existing: ClusterSettings, run: Join) -> ClusterSetting
     layout, options = run.layout, run.options
     if not _has_same_ca(run):
         if not options.token or not await _is_same_cluster(run):
-            raise SettingsError(f"--ca-hash: this host belongs to another cluster; {PURGE} makes it leave")
+            raise SettingsError(f"--ca-hash: this host belongs to another cluster; run {PURGE} to leave it")
         return await _renew_credentials(existing, run)
     if options.token:
         if (

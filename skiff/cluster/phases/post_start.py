@@ -1,5 +1,5 @@
-"""Completes a cluster whose components run: bootstrap objects, images, labels; and waits until its first user can
-begin.
+"""The steps after the components have started: bootstrap objects, images, node labels, and waiting until the cluster is
+usable.
 """
 
 import asyncio
@@ -59,7 +59,10 @@ async def record_version(node: ClusterSettings, layout: Layout) -> None:
 
 
 async def renew_worker(node: ClusterSettings, layout: Layout, clock: Clock) -> list[str]:
-    """If the control plane does not respond, the worker starts with its present certificates. Raises SettingsError."""
+    """Renews a worker's certificates if needed, and returns the changed kubeconfigs.
+
+    Keeps the current ones if the control plane is unreachable. Raises SettingsError.
+    """
     bootstrap = layout.kubeconfigs / worker_certificates.BOOTSTRAP
     advice = worker_certificates.rejoin_advice(node.node_name)
     if worker_certificates.has_expired(layout, clock) and not bootstrap.exists():
@@ -75,7 +78,7 @@ async def renew_worker(node: ClusterSettings, layout: Layout, clock: Clock) -> l
 
 
 async def is_deleted(node: ClusterSettings, layout: Layout) -> bool:
-    """Whether somebody has deleted this host's Node. As in upstream, only a kubelet that starts registers it again."""
+    """Returns whether this host's Node object was deleted. As upstream, the kubelet only registers at startup."""
     try:
         async with RestClient(KubeConfig.load(layout.kubeconfigs / "kubelet.conf"), "skiff") as client:
             return await client.find(f"/api/v1/nodes/{node.node_name}") is None
@@ -92,7 +95,7 @@ async def wait_for_node(node: ClusterSettings, layout: Layout, clock: Clock, say
             if node.role == "control-plane":
                 await bootstrap_objects.mark_control_plane(client, name)
                 if node.classic_tokens and not await bootstrap_objects.wait_for_token(client, clock, TOKEN_SECONDS):
-                    say("account kube-system/default has no token yet; see `skiff logs controller_manager`")
+                    say("ServiceAccount kube-system/default has no token yet; see `skiff logs controller_manager`")
     except (StatusError, httpx.TransportError) as error:
         raise SettingsError(f"node {name} could not be labelled: {error}") from error
     say(f"node {name} is Ready")
@@ -120,6 +123,6 @@ async def load_own_images(node: ClusterSettings, layout: Layout, ready: Ready, s
                 await images.load_toolbox()
                 say(f"image {TOOLBOX_IMAGE}")
     except NoBusyboxError as error:
-        say(f"without image skiff.local/toolbox: {error}")
+        say(f"skipping image skiff.local/toolbox: {error}")
     except RpcError as error:
-        raise SettingsError(f"the node does not take images: {error.message}") from error
+        raise SettingsError(f"cannot load images on this node: {error.message}") from error

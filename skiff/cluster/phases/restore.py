@@ -107,7 +107,7 @@ def run(layout: Layout, options: Options, confirm: Confirmations, say: Say) -> l
         if not has_source:
             return ["the volumes are in place; repeat the original command with --keep-volumes to restore the rest"]
     if not has_source:
-        raise SettingsError("name a backup file, or pass --repository; `skiff backup --list` shows the scheduled files")
+        raise SettingsError("pass a backup file or --repository; `skiff backup --list` shows the scheduled files")
     phases: Sequence[Phase[Restore]] = NODE
     if options.namespace or options.volumes_only:
         settings.of(layout)
@@ -171,7 +171,7 @@ def _prepare_datastore(context: Restore) -> None:
         origin = "a backup" if plan.is_same_cluster else "a backup of ANOTHER cluster"
         time = f" from {timestamps.format(summary.time)}" if summary.time else ""
         context.confirm.replace_datastore(f"This stops the node and replaces its {what} with {origin}{time}.")
-        context.say(f"what is replaced goes to {plan.aside}")
+        context.say(f"replaced files are moved to {plan.aside}")
 
 
 def _read_objects(context: Restore) -> None:

@@ -264,7 +264,7 @@ class Coordinator:
         }
 
     def _say_once(self, text: str) -> bool:
-        """Returns whether the line is new."""
+        """Prints a line unless it was printed before. Returns whether it was new."""
         if is_new := text not in self._said:
             self._said.add(text)
             self.say(text)

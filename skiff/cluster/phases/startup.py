@@ -113,7 +113,7 @@ async def ensure_supervisor(run: Start) -> None:
         launch.start_supervisor(layout)
         return
     if run.wait and node.pods and await post_start.is_deleted(node, layout):
-        say(f"node {node.node_name} was deleted; the kubelet starts again, to register it")
+        say(f"node {node.node_name} was deleted; restarting the kubelet to register it")
         run.renewed.append("kubelet.conf")
     launch.restart_readers(layout, run.renewed)
     layout.renewal.unlink(missing_ok=True)
@@ -121,7 +121,7 @@ async def ensure_supervisor(run: Start) -> None:
         say(f"new flags for {', '.join(changed)}")
     for process in (stale := launch.stale(layout)):
         if status.is_running(process.pid, process.argv):
-            say(f"{process.name} starts again, since its file has changed")
+            say(f"restarting {process.name}: its configuration file has changed")
             await terminate_pid(process.pid, START_SECONDS)
     # Without `wait`, it may be this supervisor that repeats `skiff up`.
     if changed or (stale and run.wait) or launch.is_installation_gone(layout):
@@ -143,16 +143,16 @@ async def await_address(layout: Layout, flag: str, at_boot: bool, clock: Clock, 
 
 
 async def prepare(node: ClusterSettings, layout: Layout, clock: Clock, say: Say) -> list[str]:
-    """Everything that components find when they start: directories, settings, certificates for the present address.
+    """Writes the directories, settings and certificates that the components need.
 
-    Returns the certificates and kubeconfigs that are new. Raises SettingsError.
+    Returns the names of the new certificates and kubeconfigs. Raises SettingsError.
     """
     earlier = settings.load(layout.settings)
     if earlier is not None and earlier.node_ip != node.node_ip:
-        say(f"this node's address is {node.node_ip} now, no longer {earlier.node_ip}")
+        say(f"the node IP changed from {earlier.node_ip} to {node.node_ip}")
         has_member = node.role == "control-plane" and not node.etcd_servers
         if has_member and not await etcd_members.move(earlier, node, layout):
-            say("no other control-plane node responds where it was: this one starts, and looks for them in its network")
+            say("no other control-plane node responds at its old address; searching the local network")
     if not has_address(node.node_ip) and ":" not in node.node_ip:
         fallback_address.settle(node.node_ip)
         say(f"no network interface has the node IP {node.node_ip}: for now, only this host can reach this node")
@@ -168,7 +168,7 @@ async def prepare(node: ClusterSettings, layout: Layout, clock: Clock, say: Say)
 
 
 def check_ports(node: ClusterSettings, layout: Layout) -> None:
-    """Raises SettingsError if somebody else uses one of our ports."""
+    """Raises SettingsError if another process uses one of the node's ports."""
     # A killed supervisor leaves its components running; the next one adopts them.
     are_ours = any(status.is_running(p.pid, p.argv) for p in status.processes(layout.status))
     if not are_ours and not launch.supervisor_pid(layout) and (problem := launch.taken_ports(node)):
@@ -184,7 +184,7 @@ async def _complete_worker(node: ClusterSettings, layout: Layout, clock: Clock, 
     if wait:
         await post_start.wait_for_node(node, layout, clock, say)
         if not await serves_verified(node, layout, clock, SERVING_SECONDS):
-            say("the kubelet waits for its serving certificate: kubectl logs and exec come later")
+            say("the kubelet has no serving certificate yet; kubectl logs and exec fail until it does")
     # The node has its own certificate now.
     (layout.kubeconfigs / BOOTSTRAP).unlink(missing_ok=True)
 
@@ -211,8 +211,9 @@ async def _complete_control_plane(node: ClusterSettings, layout: Layout, clock: 
 
 
 async def follow_start(layout: Layout, clock: Clock, say: Say, ready: post_start.Ready) -> None:
-    """Prints a line for each component, and sets its event in `ready`. If a component keeps failing, the command ends
-    with the last lines of its log.
+    """Reports each component as it becomes ready, and sets its event in `ready`.
+
+    Raises SettingsError with the log tail of a component that keeps crashing.
     """
     crashes: dict[str, int] = {}
     try:
@@ -222,16 +223,15 @@ async def follow_start(layout: Layout, clock: Clock, say: Say, ready: post_start
                 ready[process.name].set()
             elif process.state == "backoff":
                 crashes[process.name] = crashes.get(process.name, 0) + 1
-                say(f"{process.name} {process.last_exit}; it is started again")
+                say(f"{process.name} {process.last_exit}; restarting it")
                 if crashes[process.name] >= MAX_CRASHES:
                     advice = f"\nThe datastore may be damaged. {storage.RECOVER}" if process.name == "etcd" else ""
                     log = launch.end_of_log(layout, process.name)
-                    raise SettingsError(f"{process.name} does not stay up; {log}{advice}")
+                    raise SettingsError(f"{process.name} keeps crashing; {log}{advice}")
     except TimeoutError:
         raise SettingsError(
-            f"components are missing, and none has made progress for {START_SECONDS:.0f} s; "
-            "`skiff status` shows which, "
-            "`skiff logs COMPONENT` why"
+            f"timed out waiting for components: no progress for {START_SECONDS:.0f} s; "
+            "see `skiff status` and `skiff logs COMPONENT`"
         ) from None
 
 

@@ -1,8 +1,7 @@
-"""Changes the components of this host to the version of skiff that runs this, one after the other, and back if one
-fails.
+"""Upgrades this node's components to the running version of skiff, one at a time, and rolls back if one fails.
 
-The supervisor of this version takes over first and starts nothing: all components keep the command lines that are
-recorded in `layout.held_back`. Then one after the other is released.
+The new supervisor takes over first without restarting anything: every component is pinned to the command line in
+`layout.held_back`. They are then unpinned one by one.
 """
 
 import os
@@ -19,58 +18,60 @@ from skiff.cluster.supervisor.status import ProcessStatus
 
 #: Component -> command line.
 Commands = Mapping[str, Sequence[str]]
-#: How long a component may take to get ready, and how often it may end meanwhile.
+#: How long a component may take to become ready, and how often it may crash meanwhile.
 READY_SECONDS = 120.0
 MAX_CRASHES = 3
 #: How long it has to stay ready.
 PROOF_SECONDS = 1.0
 POLL_SECONDS = 0.1
-#: On the way back, a supervisor may take so long to begin: giving up would leave this host between two versions.
+#: The supervisor's start timeout during a rollback. Generous, since giving up would leave the node between two
+#: versions.
 BACK_SECONDS = 600.0
-#: This component is changed last, so that it need not go back because another one fails: an earlier CRI shim may not
-#: know the pods that a later one has made.
+#: Upgraded last, so that another component's failure never rolls it back: an older CRI shim may not recognize pods that
+#: a newer one created.
 LAST = "cri_shim"
 
 
 class RolledBackError(Exception):
-    """The new version has failed, and the earlier one runs again. The argument is the earlier version's Python."""
+    """The upgrade failed and was rolled back. The argument is the previous version's Python interpreter."""
 
 
 class Upgrade:
-    """`planned` are the components of this version, in their starting order. `LAST` is changed last."""
+    """A rolling upgrade of one node. `planned` lists the new version's components in start order."""
 
     def __init__(self, planned: Sequence[Process], layout: Layout, clock: Clock, say: Callable[[str], None]) -> None:
         self._planned = {each.name: each.argv for each in sorted(planned, key=lambda each: each.name == LAST)}
         self._layout, self._clock, self._say = layout, clock, say
         self._before: Commands = {p.name: tuple(p.argv) for p in status.processes(layout.status)}
-        # After an interrupted upgrade the supervisor is of this version; the components that are left tell the other.
+        # After an interrupted upgrade the supervisor is already new, so infer the old version from the remaining
+        # components.
         ours = [self._before.get(each.name, each.argv)[0] for each in planned if each.argv[0] == sys.executable]
         earlier = next((python for python in ours if python != sys.executable), sys.executable)
         self._supervisor = [earlier, *status.command_line(launch.supervisor_pid(layout))[1:]]
 
     async def run(self, after: Callable[[str], Awaitable[None]]) -> None:
-        """`after` is called with the name of each changed component, and may raise SettingsError.
+        """Runs the upgrade. `on_upgraded` is called with each upgraded component's name, and may raise SettingsError.
 
-        Raises RolledBackError, or SettingsError if there was no way back.
+        Raises RolledBackError, or SettingsError if a rollback is impossible.
         """
         waiting = dict(self._before)
         try:
             await self._supervise(waiting)
             for name, command in self._planned.items():
-                # One of ours with the same command line has new code in the same place, or an interrupted upgrade has
-                # not seen it through. containerd comes from Debian, and stays.
+                # Restart skiff's components even if the command line is unchanged: the code was updated in place, or an
+                # earlier upgrade was interrupted. containerd comes from the distribution and keeps running.
                 if command != self._before.get(name) or command[0] == sys.executable:
                     waiting.pop(name, None)
                     await self._release(name, waiting)
                     await after(name)
-                    self._say(f"{name} is changed")
+                    self._say(f"{name} is upgraded")
         except SettingsError as error:
-            # If this version lies where the earlier one was, there is no way back.
+            # An in-place update cannot be rolled back.
             if all(self._before.get(name, command)[0] == command[0] for name, command in self._planned.items()):
                 raise SettingsError(
-                    f"{error}\nThis version has overwritten the earlier one. Put that back, and run `skiff upgrade`"
+                    f"{error}\nThis version has overwritten the earlier one. Reinstall that, and run `skiff upgrade`"
                 ) from error
-            self._say(f"{error}\n          going back")
+            self._say(f"{error}\n          rolling back")
             await self._go_back(waiting)
             raise RolledBackError(self._supervisor[0]) from error
         status.note(self._layout.held_back, {})
@@ -80,18 +81,18 @@ class Upgrade:
         await launch.replace_supervisor(self._layout, self._clock, command, seconds)
 
     async def _release(self, name: str, waiting: Commands) -> None:
-        """Raises SettingsError when the component does not get ready."""
+        """Restarts one component with the new version. Raises SettingsError if it does not become ready."""
         earlier, ended = self._find(name), 0
         if earlier is not None and tuple(earlier.argv) == tuple(self._planned[name]):
             ended = earlier.pid
             if status.is_running(earlier.pid, earlier.argv):
-                os.kill(earlier.pid, signal.SIGTERM)  # it is started again, from the files that are there now
+                os.kill(earlier.pid, signal.SIGTERM)  # the supervisor restarts it with the new code
         else:
             await self._supervise(waiting)
         await self._become_ready(name, self._planned[name], ended)
 
     async def _become_ready(self, name: str, command: Sequence[str], ended: int = 0) -> None:
-        """`ended` is the process id of an earlier one with the same command line."""
+        """Waits until the component stays ready. `old_pid` is a terminated process with the same command line."""
         earlier = self._find(name)
         crashes = earlier.restarts if earlier is not None and ended else 0
         end, since = self._clock.monotonic() + READY_SECONDS, None
@@ -107,15 +108,13 @@ class Upgrade:
             if found is not None and found.restarts - crashes > MAX_CRASHES:
                 break
             await self._clock.sleep(POLL_SECONDS)
-        raise SettingsError(f"{name} does not get ready; {launch.end_of_log(self._layout, name)}")
+        raise SettingsError(f"{name} did not become ready; {launch.end_of_log(self._layout, name)}")
 
     def _find(self, name: str) -> ProcessStatus | None:
         return next((p for p in status.processes(self._layout.status) if p.name == name), None)
 
     async def _go_back(self, waiting: dict[str, Sequence[str]]) -> None:
-        """Restores the earlier components, the last changed first. If one does not get ready, the others
-        still return.
-        """
+        """Rolls the components back in reverse order. Continues if one does not become ready."""
         for name in reversed(self._planned):
             if name in self._before and name not in waiting:
                 waiting[name] = self._before[name]

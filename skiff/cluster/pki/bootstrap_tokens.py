@@ -1,4 +1,4 @@
-"""Makes and reads bootstrap tokens, with which further hosts join."""
+"""Generates and parses the bootstrap tokens with which nodes join."""
 
 import base64
 import re
@@ -29,7 +29,7 @@ def parse_ttl(text: str) -> float:
     with suppress(ValueError):
         if (seconds := parse_duration(text)) >= 0:
             return seconds
-    raise ValueError(f"{text!r} is no duration; write it like 24h, 1h30m or 90s, or 0 for a token without an end")
+    raise ValueError(f"{text!r} is not a duration; use 24h, 1h30m or 90s, or 0 for a token that never expires")
 
 
 def secret_object(token: BootstrapToken) -> dict[str, Any]:
@@ -47,7 +47,7 @@ def secret_object(token: BootstrapToken) -> dict[str, Any]:
 
 
 def read(secret: dict[str, Any]) -> BootstrapToken | None:
-    """None if the Secret is not a complete bootstrap token."""
+    """Parses a bootstrap token Secret. Returns None if it is incomplete or of another type."""
     found = bootstrap_tokens.read(secret.get("data"))
     is_complete = TOKEN.fullmatch(f"{found.identifier}.{found.secret}") is not None
     return found if is_complete and secret.get("type") == SECRET_TYPE else None

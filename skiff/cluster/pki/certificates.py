@@ -179,7 +179,7 @@ def _ensure_kubeconfig(
 
 
 def ensure_ca(directory: Path, name: str, title: str, clock: Clock, written: list[str]) -> CertificateAuthority:
-    """Loads a CA, or creates it with the common name `title` and adds `name` to `written`. Raises SettingsError."""
+    """Loads a CA, or creates it and adds `name` to `written`. Raises SettingsError."""
     certificate, key = directory / f"{name}.crt", directory / f"{name}.key"
     if not certificate.exists():  # never for a missing key: nobody would trust what a new CA signs
         CertificateAuthority.create(title, clock=clock).pair().write(certificate, key)
@@ -192,7 +192,7 @@ def load_ca(directory: Path, name: str, clock: Clock) -> CertificateAuthority:
     try:
         return CertificateAuthority.load(directory / f"{name}.crt", directory / f"{name}.key", clock)
     except (ValueError, FileNotFoundError) as error:
-        raise SettingsError(f"{error}; put back a copy, for example from a backup") from error
+        raise SettingsError(f"{error}; restore the file, for example from a backup") from error
 
 
 def pem_blocks(bundle: bytes) -> list[bytes]:

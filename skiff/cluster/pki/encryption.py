@@ -106,8 +106,8 @@ def take_over(layout: Layout, wanted: ClusterSettings) -> None:
     try:
         keys = Path(named).read_bytes()
     except OSError as error:
-        text = f"the keys in {named} are to go to {file}, but cannot be read: {error.strerror}"
-        raise SettingsError(f"--extra-config: {text}; put the file back, or name another with them") from None
+        text = f"cannot read {named} to copy its keys to {file}: {error.strerror}"
+        raise SettingsError(f"--extra-config: {text}; restore the file, or pass another with these keys") from None
     if file.exists() and (old := file.read_bytes()) != keys:
         beside = (file.with_suffix(f".earlier-{number}") for number in count(1))
         write_private(next(one for one in beside if not one.exists()), old)

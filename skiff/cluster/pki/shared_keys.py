@@ -69,7 +69,7 @@ def read_files(layout: Layout) -> dict[str, str]:
     try:
         return {name: (layout.pki / name).read_text() for name in (*FILES, *optional)}
     except OSError as error:
-        raise SettingsError(f"{error.filename} cannot be read: {error.strerror}; `skiff up` makes it") from error
+        raise SettingsError(f"{error.filename} cannot be read: {error.strerror}; `skiff up` creates it") from error
 
 
 def write_files(layout: Layout, keys: SharedKeys) -> None:
@@ -103,11 +103,11 @@ def unseal(secret: Mapping[str, Any], key: str, token_id: str) -> SharedKeys:
         plain = AESGCM(bytes.fromhex(key)).decrypt(sealed[:NONCE_BYTES], sealed[NONCE_BYTES:], token_id.encode())
         found = msgspec.json.decode(plain, type=SharedKeys)
     except InvalidTag:
-        raise SettingsError("--certificate-key: it does not open the keys that were stored with this token") from None
+        raise SettingsError("--certificate-key: cannot decrypt the keys stored with this token") from None
     except (KeyError, ValueError, msgspec.MsgspecError) as error:
-        raise SettingsError(f"Secret {PREFIX}{token_id} holds no keys of a control plane: {error}") from error
+        raise SettingsError(f"Secret {PREFIX}{token_id} contains no control-plane keys: {error}") from error
     if lacking := [name for name in FILES if name not in found.files]:
-        raise SettingsError(f"the stored keys lack {lacking[0]}; `skiff token create --control-plane` stores them anew")
+        raise SettingsError(f"the stored keys lack {lacking[0]}; `skiff token create --control-plane` uploads them")
     return found
 
 

@@ -59,7 +59,7 @@ def check_user(name: str) -> None:
 async def issue(
     client: RestClient, layout: Layout, user: str, role: str, namespace: str, seconds: float, clock: Clock
 ) -> tuple[IssuedKubeconfig, KeyPair]:
-    """Issues a certificate that is valid for `seconds`, and binds `role` to it. Raises SettingsError, StatusError."""
+    """Issues a certificate valid for `ttl` seconds, and binds `role` to it. Raises SettingsError, StatusError."""
     check_user(user)
     role_kind = await _role_kind(client, role, namespace)
     revoked = await revocation.synchronize(client, layout)

@@ -41,7 +41,7 @@ CHECK_SECONDS = 5.0
 
 def rejoin_advice(node_name: str) -> str:
     """Returns what to do when the apiserver accepts none of a worker's certificates."""
-    return f"run `skiff token create --node-name {node_name}` on a control-plane node, and here the command it prints"
+    return f"run `skiff token create --node-name {node_name}` on a control-plane node, then run its output here"
 
 
 def has_expired(layout: Layout, clock: Clock) -> bool:

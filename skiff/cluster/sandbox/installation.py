@@ -54,7 +54,7 @@ def _existing(paths: set[Path]) -> set[Path]:
 
 def _python_paths() -> set[Path]:
     found = {Path(sys.executable).resolve(), Path(sys.prefix, "pyvenv.cfg")}
-    # An editable installation may put the whole clone on the path, with files that are no code.
+    # An editable installation may put the whole clone on the path, including files that are not code.
     found.update(Path(entry) for entry in sys.path if entry != compiled.ROOT)
     for prefix in (Path(sys.base_prefix), Path(sys.base_prefix).resolve()):
         if str(prefix) not in ("/", "/usr", "/usr/local"):  # pyenv, uv and conda bring their own shared libraries

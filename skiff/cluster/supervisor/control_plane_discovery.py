@@ -1,14 +1,13 @@
-"""Finds the control-plane nodes again when all addresses have changed while the hosts were off.
+"""Rediscovers the control-plane nodes after all their addresses changed while the hosts were off.
 
-A host that reaches none of the control-plane nodes it knows asks its network, and control-plane nodes respond:
+A node that cannot reach any known control-plane node sends a query by UDP broadcast or IPv6 multicast:
 
-    asks, by UDP broadcast or IPv6 multicast       answers
-    skiff where AUTHORITY [its URL, if a control-plane node]   skiff here AUTHORITY URL
+    query:     skiff where CA_HASH [the sender's URL, if it is a control-plane node]
+    response:  skiff here CA_HASH URL
 
-AUTHORITY is the hash of the cluster's CA. Anybody can say anything there, so an address is only recorded when TLS has
-shown that a control-plane node of this cluster is behind it. It goes to the file `apiservers`, which clients and our
-etcd member read when they lose their connections. As long as the control-plane nodes keep their addresses, nothing is
-sent.
+These messages are unauthenticated, so an address is only recorded once a TLS handshake has shown that it is a
+control-plane node of this cluster. It is written to the file `apiservers`, which clients and the local etcd member
+read when they lose their connections. Nothing is sent while the control-plane nodes keep their addresses.
 """
 
 import asyncio
@@ -32,11 +31,11 @@ from skiff.cluster.host.probe import accepts
 log = logging.getLogger(__name__)
 
 POLL_SECONDS, ASK_SECONDS = 15.0, 2.0
-#: Another machine may have got the address of a control-plane node, so it has to show a certificate after this time.
+#: How long a verified address is trusted. Another machine may take it over, so the certificate is then checked again.
 TRUST_SECONDS = 300.0
-#: Answers are shorter than questions, so nobody can have us flood a third host.
+#: Queries are padded to be longer than responses, which prevents amplification attacks.
 QUESTION_BYTES = 256
-#: All hosts in the network of a device (RFC 4291).
+#: The link-local all-nodes multicast address (RFC 4291).
 ALL_NODES = "ff02::1"
 MAX_WAITING, MAX_NOTED = 8, 16
 
@@ -62,7 +61,7 @@ def answer(cluster: str, own: str) -> bytes:
 
 
 def understand(data: bytes, cluster: str) -> tuple[bool, str] | None:
-    """Whether it is a question to be answered, and the URL in it or "". None if it is not about this cluster."""
+    """Returns (whether it is a valid query, its URL or ""), or None if the datagram is not for this cluster."""
     words = data[:QUESTION_BYTES].decode("ascii", "replace").split()
     if len(words) not in (3, 4) or words[0] != "skiff" or words[1] not in ("where", "here") or words[2] != cluster:
         return None
@@ -71,7 +70,7 @@ def understand(data: bytes, cluster: str) -> tuple[bool, str] | None:
 
 
 class _DiscoveryProtocol(asyncio.DatagramProtocol):
-    """Answers questions if `own` is a URL; puts the URLs that it hears into `heard`."""
+    """Responds to queries if `own_url` is set, and queues the URLs of other nodes in `candidates`."""
 
     def __init__(self, cluster: str, own: str, heard: asyncio.Queue[str]) -> None:
         self._cluster = cluster
@@ -102,11 +101,11 @@ class ControlPlaneDiscovery:
         self._file = layout.kubeconfigs / APISERVERS
         self._is_control_plane = node.role == "control-plane"
         self._heard: asyncio.Queue[str] = asyncio.Queue(MAX_WAITING)
-        #: Until when a connection to this URL is enough.
+        #: URL -> the time until which a plain TCP check suffices.
         self._trusted: dict[str, float] = {}
 
     async def run(self) -> None:
-        """Forever. It begins again if it cannot listen: after a boot, the host may get its address later."""
+        """Runs until cancelled. Retries if it cannot listen, since the host may get its address late after boot."""
         told = ""
         while True:
             try:
@@ -114,7 +113,7 @@ class ControlPlaneDiscovery:
             except OSError as error:
                 if str(error) != told:
                     told = str(error)
-                    log.warning("control-plane nodes with new addresses cannot be looked for yet: %s", error)
+                    log.warning("control-plane discovery cannot start yet: %s", error)
             await self._clock.sleep(POLL_SECONDS)
 
     async def _discover(self) -> None:
@@ -148,8 +147,8 @@ class ControlPlaneDiscovery:
                 transport.close()
 
     async def _is_lost(self) -> bool:
-        """A control-plane node is lost if its own apiserver does not run although there are others, a worker if none
-        responds.
+        """Returns True on a control-plane node that has peers but whose apiserver is down, and on a worker that reaches
+        no apiserver.
         """
         known = [url for url in {self._wanted.server, *read_server_urls(self._file)} if url]
         if self._is_control_plane:
@@ -160,7 +159,7 @@ class ControlPlaneDiscovery:
         return True
 
     async def _is_there(self, url: str) -> bool:
-        """Certificates cost a busy control-plane node more than connections, so it is rarely asked for one."""
+        """Checks a URL by TCP, and only occasionally by TLS, since handshakes are expensive for a busy node."""
         now = self._clock.monotonic()
         if now < self._trusted.get(url, 0.0) and await accepts(urlsplit(url).hostname or "", _port_of(url)):
             return True
@@ -171,16 +170,17 @@ class ControlPlaneDiscovery:
         while True:
             url = await self._heard.get()
             if url not in read_server_urls(self._file) and await self._is_ours(url):
-                log.info("a control-plane node is at %s now", url)
+                log.info("discovered a control-plane node at %s", url)
                 known = [url, *read_server_urls(self._file)][:MAX_NOTED]
                 try:
                     write_file(self._file, "".join(f"{one}\n" for one in known).encode(), 0o644)
-                except OSError as error:  # The disk may be full: the next answer is another chance.
+                except OSError as error:  # The disk may be full; the next response retries.
                     log.warning("cannot write %s: %s", self._file, error)
 
     async def _is_ours(self, url: str) -> bool:
-        """A control-plane node's own apiserver may wait for the others, so control-plane nodes look for the etcd member
-        instead.
+        """Verifies by TLS that the URL belongs to this cluster.
+
+        Control-plane nodes check the peer's etcd member instead, since its apiserver may be waiting for quorum.
         """
         pki, parts = self._layout.pki, urlsplit(url)
         port = _port_of(url)
@@ -197,14 +197,14 @@ class ControlPlaneDiscovery:
 
 
 def _device_of(address: str) -> int:
-    """The number of the network device that has this IPv6 address. Raises OSError."""
+    """Returns the index of the interface that has this IPv6 address. Raises OSError."""
     wanted = IPv6Address(address).packed.hex()
     lines = map(str.split, Path("/proc/net/if_inet6").read_text().splitlines())
     return next((int(line[1], 16) for line in lines if line[0] == wanted), 0)
 
 
 def _names(url: str, host: str) -> bool:
-    """Whether the URL has the address of the host that sent it: nobody can send us elsewhere."""
+    """Returns whether the URL's host is the sender, so that a message cannot redirect us to a third party."""
     try:
         return urlsplit(url).hostname == host and _port_of(url) > 0
     except ValueError:

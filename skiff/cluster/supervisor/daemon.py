@@ -1,8 +1,8 @@
-"""Keeps the processes of a plan running: starts each when its requirements are ready, restarts it if it dies, and stops
-each when those that need it have ended.
+"""The process supervisor: starts components in dependency order, restarts them when they exit, and stops them in
+reverse order.
 
-Runs as `python -m skiff.cluster.supervisor --state-dir DIR`, in a session of its own. If it is killed or replaced, the
-components continue, and the next supervisor adopts them by pid and command line. It knows nothing about Kubernetes.
+Runs as `python -m skiff.cluster.supervisor --state-dir DIR`, in its own session. If it is killed or replaced, the
+components keep running, and the next supervisor adopts them by PID and command line. It knows nothing about Kubernetes.
 """
 
 import asyncio
@@ -85,7 +85,7 @@ class Supervisor:
         self._publishes_again = False
 
     async def run(self) -> None:
-        """Runs until `stop`; then ends all processes and waits for them."""
+        """Runs until `stop` is called, then terminates all processes and waits for them."""
         self._publish()
         for name in self._adoptable.keys() - self._by_name.keys():  # an earlier version had one more component
             await terminate_pid(self._adoptable[name].pid, EXIT_TIMEOUT_SECONDS, reap=True)
@@ -119,15 +119,15 @@ class Supervisor:
         self._publish()
 
     async def hand_over(self, become_next: Callable[[], None]) -> None:
-        """Calls `become_next` at a moment when the status file names every component that runs."""
+        """Calls `callback` once the status file lists every running component."""
         while self._unrecorded:
             await self._clock.sleep(PROBE_FIRST_SECONDS)
         if not self._stopping.is_set():  # the next one would start everything again
             become_next()
 
     async def _keep(self, process: Process) -> None:
-        """Runs one process forever: waits for its requirements, starts or adopts it, probes it, waits for its end,
-        backs off.
+        """Keeps one process running: waits for its dependencies, starts or adopts it, probes it, and restarts it with
+        backoff.
         """
         failures = 0
         state = self._by_name[process.name]
@@ -172,7 +172,7 @@ class Supervisor:
             state.restarts += 1
             state.pid, state.last_exit = 0, reason
             self._set(state, "backoff")
-            log.warning("%s %s; starting it again in %.2f s", process.name, reason, backoff_seconds(failures))
+            log.warning("%s %s; restarting it in %.2f s", process.name, reason, backoff_seconds(failures))
             await self._clock.sleep(backoff_seconds(failures))
 
     def _can_adopt(self, running: status.ProcessStatus, process: Process) -> bool:
@@ -197,7 +197,7 @@ class Supervisor:
         path = self._layout.log_of(process.name)
         path.parent.mkdir(parents=True, exist_ok=True)  # people delete old logs with their directory
         command, variables, uid = await self._sandboxes.prepare(process)
-        # containerd would tell systemd that it is ready, in our name.
+        # Otherwise containerd would send systemd READY=1 on the supervisor's behalf.
         environment = {name: value for name, value in os.environ.items() if name != systemd.NOTIFY_SOCKET} | variables
         with path.open("ab") as output:
             child = await asyncio.create_subprocess_exec(
@@ -220,7 +220,10 @@ class Supervisor:
         self._ready[process.name].set()
 
     async def _terminate_all(self) -> None:
-        """Those that do not need each other end at the same time: each may take long if other hosts have gone first."""
+        """Stops each process after its dependents.
+
+        Independent ones stop concurrently, since each may be slow if other nodes are already down.
+        """
         ended = {process.name: asyncio.Event() for process in self._processes}
 
         async def end(process: Process) -> None:
@@ -231,7 +234,7 @@ class Supervisor:
             is_running = (child is not None and child.returncode is None) or status.is_running(state.pid, state.argv)
             try:
                 if is_running and not await terminate_pid(state.pid, process.stop_seconds):
-                    log.warning("%s did not end within %g s, and was killed", process.name, process.stop_seconds)
+                    log.warning("%s did not exit within %g s, and was killed", process.name, process.stop_seconds)
                 state.pid = 0
                 self._set(state, "stopped")
             finally:
@@ -273,8 +276,9 @@ def _protect(process: Process, pid: int) -> None:
 
 
 def _at_first(process: Process, running: status.ProcessStatus | None) -> status.ProcessStatus:
-    """The first status of a component. It names the component from the beginning, so that the next supervisor
-    finds it.
+    """Returns a component's initial status.
+
+    It includes the PID of an adoptable process, so that the next supervisor can find it too.
     """
     if running is None:
         return status.ProcessStatus(name=process.name, argv=list(process.argv))
@@ -284,28 +288,28 @@ def _at_first(process: Process, running: status.ProcessStatus | None) -> status.
 
 
 def execute_next(layout: Layout) -> None:
-    """Becomes the supervisor whose command line `launch.replace_supervisor` has recorded, or this one again. The
-    process stays the same: systemd and shells that watch it notice nothing, and the components remain its children.
+    """Execs the supervisor that `launch.replace_supervisor` recorded, or this one again.
 
-    Returns if it cannot, for example because the version that was named has been removed.
+    The PID stays the same, so systemd notices nothing and the components remain its children. Returns only if exec
+    fails, for example because that version was removed.
     """
     try:
         command = msgspec.json.decode(layout.next_supervisor.read_bytes(), type=list[str])
         layout.next_supervisor.unlink()
     except (OSError, msgspec.MsgspecError):
         command = launch.supervisor_command(layout)
-    handler = signal.signal(signal.SIGHUP, signal.SIG_IGN)  # another one would end the next before it has a handler
+    handler = signal.signal(signal.SIGHUP, signal.SIG_IGN)  # a second SIGHUP would kill the new one early
     try:
         os.execv(command[0], command)
     except OSError as error:
         signal.signal(signal.SIGHUP, handler)
-        log.error("%s cannot follow as supervisor (%s); this one continues", command[0], error.strerror)
+        log.error("cannot exec the new supervisor %s (%s); keeping the current one", command[0], error.strerror)
 
 
 async def supervise(layout: Layout, finish: bool) -> None:
     wanted = settings.load(layout.settings)
     if wanted is None:
-        raise SystemExit(f"supervisor: no cluster in {layout.state}; `skiff up` makes one")
+        raise SystemExit(f"supervisor: no cluster in {layout.state}; `skiff up` creates one")
     clock = SystemClock()
     try:  # The directory is emptied by a boot, so after a boot all components start with one version.
         held = msgspec.json.decode(layout.held_back.read_bytes(), type=dict[str, list[str]])
@@ -358,6 +362,6 @@ def main() -> int:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            raise SystemExit("supervisor: another one looks after this cluster") from None
+            raise SystemExit("supervisor: another supervisor is already running for this node") from None
         asyncio.run(supervise(layout, values["finish"]))
     return 0

@@ -26,7 +26,7 @@ BEGIN_SECONDS = 60.0
 EXIT_TIMEOUT_SECONDS = 60.0
 ACKNOWLEDGE_SECONDS = 10.0
 FINISH = "--finish"
-#: An error that a component has logged, or the sentence with which it refuses to start.
+#: Matches a logged error, or a component's fatal startup message.
 _ERROR = re.compile(r"(\S+Z (ERROR|CRITICAL) +\S+|\w+:) (?!ready on )(?P<text>.*)")
 #: Flags whose files components read when they start, and not again.
 _READ_ONCE = re.compile(r"--(config|audit-policy-file|[a-z-]+-config-file)=(?P<file>.+)")
@@ -38,7 +38,7 @@ def supervisor_command(layout: Layout) -> list[str]:
 
 
 def supervisor_pid(layout: Layout) -> int:
-    """0 if no supervisor is running for this cluster."""
+    """Returns the supervisor's PID, or 0 if none is running for this node."""
     try:
         pid = int(layout.supervisor_pid.read_text())
     except (OSError, ValueError):
@@ -52,7 +52,7 @@ def _is_supervisor(pid: int, layout: Layout) -> bool:
 
 
 def start_supervisor(layout: Layout) -> None:
-    """Leaves it to systemd where `skiff install` has prepared that."""
+    """Starts the supervisor, through systemd if the unit is installed."""
     if systemd.systemd_runs() and systemd.is_installed(layout):
         systemd.start(wait=False)
     else:
@@ -60,8 +60,9 @@ def start_supervisor(layout: Layout) -> None:
 
 
 def become_supervisor(layout: Layout, clock: Clock) -> NoReturn:
-    """Becomes the supervisor, for systemd and others that watch this process. One that runs hands its
-    components over.
+    """Execs the supervisor in this process, as systemd needs.
+
+    Kills a running supervisor first; its components are adopted.
     """
     if pid := supervisor_pid(layout):
         os.kill(pid, signal.SIGKILL)
@@ -86,13 +87,15 @@ def start_detached(layout: Layout, command: Sequence[str], name: str = "supervis
 
 
 async def replace_supervisor(layout: Layout, clock: Clock, command: Sequence[str] = (), seconds: float = 0.0) -> None:
-    """The next supervisor, `command` or one of this version, adopts components whose command lines are unchanged, and
-    restarts the others. Returns when it has begun; raises SettingsError if that takes `seconds` and BEGIN_SECONDS.
+    """Replaces the supervisor by `command`, or by this version's, and waits until it has started.
+
+    It adopts components whose command lines are unchanged and restarts the others. Raises SettingsError after `timeout`
+    seconds or START_TIMEOUT_SECONDS, whichever is longer.
     """
     following = list(command) or supervisor_command(layout)
     if shutil.which(following[0]) is None:
         raise SettingsError(
-            f"{following[0]} is gone, and with it the version of skiff that was to continue; install it again"
+            f"{following[0]} no longer exists; reinstall that version of skiff"
         )
     pid, before = supervisor_pid(layout), status.read(layout.status)
     end = clock.monotonic() + max(seconds, BEGIN_SECONDS)
@@ -103,7 +106,7 @@ async def replace_supervisor(layout: Layout, clock: Clock, command: Sequence[str
         start_detached(layout, following)
     while (found := status.read(layout.status)) is None or (before is not None and found.started == before.started):
         if clock.monotonic() >= end:
-            raise SettingsError("no new supervisor has begun in time; `skiff logs supervisor` shows why")
+            raise SettingsError("timed out waiting for the new supervisor; `skiff logs supervisor` shows why")
         await clock.sleep(POLL_SECONDS)
 
 
@@ -114,7 +117,7 @@ def changed(layout: Layout, wanted: Sequence[Process]) -> list[str]:
 
 
 def stale(layout: Layout) -> list[status.ProcessStatus]:
-    """The components that have read a file which has changed since, or wait to be started again after an error."""
+    """Returns the components that are in backoff, or whose configuration file changed after they started."""
 
     def is_stale(process: status.ProcessStatus) -> bool:
         files = [Path(found["file"]) for found in map(_READ_ONCE.fullmatch, process.argv) if found]
@@ -124,8 +127,9 @@ def stale(layout: Layout) -> list[status.ProcessStatus]:
 
 
 def restart_readers(layout: Layout, kubeconfigs: Collection[str]) -> list[str]:
-    """Stops the components that use one of these files; the supervisor restarts them, and they read the new file. The
-    CRI shim reads its own each time it needs it.
+    """Restarts the components that use any of these kubeconfigs, and returns their names.
+
+    The CRI shim rereads its own on each use.
     """
     services = [p for p in status.processes(layout.status) if p.name != "cri_shim"] if supervisor_pid(layout) else []
     paths = [f"={layout.kubeconfigs / name}" for name in kubeconfigs]
@@ -137,7 +141,7 @@ def restart_readers(layout: Layout, kubeconfigs: Collection[str]) -> list[str]:
 
 
 def taken_ports(settings: ClusterSettings) -> str | None:
-    """A sentence about the first of our ports that another program uses."""
+    """Returns an error message for the first required port that is in use, or None."""
     ports = settings.ports
     wanted = {"kubelet": ports.kubelet, "kube_proxy": ports.proxy_health, "cluster_dns": ports.dns}
     if settings.role == "control-plane":
@@ -150,14 +154,14 @@ def taken_ports(settings: ClusterSettings) -> str | None:
         }
     for service, port in wanted.items():
         if port and (problem := preflight.port_owner("0.0.0.0", port)):
-            return f"{problem}, but {service} needs it; stop what listens there (ss -ltnp 'sport = :{port}')"
+            return f"{problem}, but {service} needs it; stop the process using it (ss -ltnp 'sport = :{port}')"
     return None
 
 
 async def follow(layout: Layout, clock: Clock, seconds: float) -> AsyncIterator[status.ProcessStatus]:
-    """Yields each process whose state has changed, until all are ready.
+    """Yields each process whose state changes, until all are ready.
 
-    Raises TimeoutError when nothing has changed for `seconds`.
+    Raises TimeoutError after `timeout` seconds without a change.
     """
     end = clock.monotonic() + seconds
     shown: dict[str, tuple[str, int]] = {}
@@ -247,7 +251,7 @@ def last_logged_error(path: Path, since: int) -> str:
 
 
 def end_of_log(layout: Layout, service: str) -> str:
-    """Its last lines, for an error message."""
+    """Returns the last lines of a component's log, formatted for an error message."""
     path = layout.log_of(service)
     lines = path.read_text(errors="replace").splitlines() if path.exists() else []
-    return "\n    ".join([f"the end of {path}:", *lines[-5:]])
+    return "\n    ".join([f"last lines of {path}:", *lines[-5:]])

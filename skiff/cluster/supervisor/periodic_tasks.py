@@ -1,7 +1,7 @@
-"""What the supervisor does besides: it looks for control-plane nodes that have moved, keeps the address of a host that
-has no network, and runs commands now and then to renew certificates, make backups and complete a start after a boot.
+"""The supervisor's background tasks: control-plane discovery, the fallback address, certificate renewal, scheduled
+backups, and completing startup after boot.
 
-Each command runs in a process of its own, so that its modules do not stay in the supervisor's memory.
+Commands run as subprocesses, so that their modules do not stay in the supervisor's memory.
 """
 
 import asyncio
@@ -28,9 +28,7 @@ RETRY_SECONDS = 30.0
 
 
 def all_of(node: ClusterSettings, layout: Layout, clock: Clock, finish: bool) -> list[Coroutine[None, None, None]]:
-    """The supervisor's periodic tasks; with `finish`, also the last steps of `skiff up`, which follow a supervisor's
-    start.
-    """
+    """Returns the supervisor's background coroutines. With `finish`, includes the remaining phases of `skiff up`."""
     may_move = node.role == "worker" and all(":" in address for address in node.explicit_node_ips)
     move = partial(finish_start, layout, clock) if may_move else None
     found = [
@@ -52,7 +50,7 @@ def all_of(node: ClusterSettings, layout: Layout, clock: Clock, finish: bool) ->
 
 
 async def renew_each_day(layout: Layout, clock: Clock) -> None:
-    """Counts the days by the wall clock, since certificates expire by it."""
+    """Renews due certificates daily. Uses the wall clock, since certificates expire by it."""
     looked = clock.now()
     while True:
         await first_of(clock.sleep(POLL_SECONDS), clock_changed(clock))
@@ -90,7 +88,7 @@ async def _repeat_backup(
 
 
 async def _run(layout: Layout, *words: str) -> bool:
-    """Whether the command succeeded. What it prints is in the supervisor's log."""
+    """Runs a skiff command and returns whether it succeeded. Its output goes to the supervisor's log."""
     command = (sys.executable, "-m", "skiff", *words, f"--state-dir={layout.state}")
     try:
         child = await asyncio.create_subprocess_exec(*command, stdin=asyncio.subprocess.DEVNULL)
@@ -100,5 +98,5 @@ async def _run(layout: Layout, *words: str) -> bool:
         log.warning("`skiff %s` could not run: %s", " ".join(words), error)
         return False
     if code:
-        log.warning("`skiff %s` failed; it is tried again", " ".join(words))
+        log.warning("`skiff %s` failed; will retry", " ".join(words))
     return code == 0

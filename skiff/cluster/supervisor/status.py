@@ -52,17 +52,16 @@ def processes(path: Path) -> list[ProcessStatus]:
 
 
 def note(path: Path, content: object) -> None:
-    """Writes it as JSON; readers find the old content or the new."""
+    """Writes `content` as JSON, atomically."""
     part = path.with_suffix(".part")
     part.write_bytes(msgspec.json.encode(content))
     part.replace(path)
 
 
 def is_running(pid: int, argv: list[str], any_program: bool = False) -> bool:
-    """Whether `pid` is still the process that we started, judged by its command line, since pids are reused.
+    """Returns whether `pid` still has this command line; PIDs are reused.
 
-    With `any_program`, only the arguments are compared: another installation of skiff may have started it with its own
-    Python.
+    With `any_executable`, ignores argv[0], since another installation of skiff has its own Python.
     """
     first = 1 if any_program else 0
     return pid > 0 and command_line(pid)[first:] == argv[first:] != []

@@ -1,3 +1,1 @@
-"""A file for each command, or for a few that are alike. It is imported only when one of them is used, so that skiffctl
-starts quickly.
-"""
+"""The skiffctl commands, one module per command or group of related commands. Imported lazily, for fast startup."""

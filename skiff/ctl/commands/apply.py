@@ -1,6 +1,4 @@
-"""`apply`: changes objects to match files; by default as kubectl does, with `--server-side` on the server. `diff`:
-shows what it would change, as a unified diff; exit code 1 if there are differences.
-"""
+"""The `apply` (client-side or server-side) and `diff` commands."""
 
 import contextlib
 import difflib
@@ -45,7 +43,7 @@ CLIENT_SIDE = "skiffctl-client-side-apply"
 #: Servers let only this manager take over fields that were applied without --server-side.
 SERVER_SIDE = "kubectl"
 _TRIES = 9
-#: What --prune looks at without --prune-allowlist.
+#: The default for --prune-allowlist.
 _PRUNED = {
     "v1": "ConfigMap Endpoints Namespace PersistentVolume PersistentVolumeClaim Pod ReplicationController Secret "
     "Service",
@@ -58,24 +56,24 @@ _MEMORY["fieldsV1"] = {"f:metadata": {"f:annotations": {f"f:{LAST_APPLIED}": {}}
 
 
 @group("apply", "files selector all output dry-run manager validate cascade grace-period timeout subresource")
-@click.option("--server-side", is_flag=True, help="Let the server merge, by who owns which field.")
-@click.option("--force-conflicts", is_flag=True, help="Take over fields others own.")
-@click.option("--force", is_flag=True, help="Delete what cannot be changed like this, and create it anew.")
-@click.option("--prune", is_flag=True, help="Delete what was applied earlier, and is in the files no longer.")
-@click.option("--prune-allowlist", multiple=True, help="Prune only these types, as core/v1/ConfigMap.")
+@click.option("--server-side", is_flag=True, help="Use server-side apply.")
+@click.option("--force-conflicts", is_flag=True, help="With --server-side, take ownership of conflicting fields.")
+@click.option("--force", is_flag=True, help="Delete and recreate objects that cannot be patched.")
+@click.option("--prune", is_flag=True, help="Delete previously applied objects that are no longer in the files.")
+@click.option("--prune-allowlist", multiple=True, help="Prune only these types, such as core/v1/ConfigMap.")
 @click.option("--overwrite/--no-overwrite", default=True, hidden=True)
 @click.option("--openapi-patch/--no-openapi-patch", default=True, hidden=True)
 async def apply_command(session: Session, **given: Any) -> None:
-    """Create or change objects to match files, and remove fields that the files no longer have.
+    """Create or update objects from manifests, removing fields that are no longer in them.
 
     \b
     skiffctl apply -f deploy/samples/hello.yaml
     cat x.yaml | skiffctl apply -f - --server-side
-    skiffctl apply -f folder --prune -l app=hello
+    skiffctl apply -f manifests/ --prune -l app=hello
     """
     _check(given)
     objects = manifests(session, given)
-    catalog = await session.catalog()  # if the server refuses this, it is said once, not for each object
+    catalog = await session.catalog()  # a discovery error is reported once, not per object
     pruned = _pruned_types(catalog, given["prune_allowlist"], session.flags.namespace) if given["prune"] else []
     shape, done = printer(given["output"]), []
     for place, obj in objects:
@@ -83,7 +81,7 @@ async def apply_command(session: Session, **given: Any) -> None:
             target = await _found(session, obj)
             response, what = await applied(session, target, obj, given)
             if response["metadata"].get("deletionTimestamp"):
-                session.warn(f"{target} is being deleted, and what was applied goes with it")
+                session.warn(f"{target} is being deleted, so the applied changes will be lost")
             if shape is None:
                 report(response, what, given["output"], given["dry_run"])
             done.append(response)
@@ -99,7 +97,8 @@ def _pruned_types(catalog: RESTMapper, allowed: Sequence[str], namespace: str | 
     if allowed:
         return [catalog.of_kind(*word.removeprefix("core/").rpartition("/")[::2]) for word in allowed]
     types = [catalog.of_kind(version, kind) for version, kinds in _PRUNED.items() for kind in kinds.split()]
-    # kubectl warns that it will do so, too: or other namespaces would go as a whole.
+    # With --namespace, skip cluster-scoped types, or other namespaces would be pruned. kubectl warns that it will do
+    # the same.
     return [one for one in types if one.namespaced or not namespace]
 
 
@@ -119,7 +118,7 @@ async def _prune(session: Session, given: Obj, types: list[Resource], applied: l
 
 
 def _check(given: Obj) -> None:
-    """Raises CommandError for flags that do not go together."""
+    """Raises CommandError for incompatible flags."""
     server_side, prune = given["server_side"], given["prune"]
     chosen_ones = given["all_"] or given["selector"]
     no_dry_run = "--dry-run=client doesn't work with --server-side (did you mean --dry-run=server instead?)"
@@ -128,17 +127,17 @@ def _check(given: Obj) -> None:
         ("--overwrite=false is not supported; --server-side keeps what others have changed", not given["overwrite"]),
         (no_dry_run, server_side and given["dry_run"] == "client"),
         ("--subresource can only be specified for --server-side", given["subresource"] and not server_side),
-        ("--force does not go with --dry-run=server", given["force"] and given["dry_run"] == "server"),
-        ("--force does not go with --server-side", given["force"] and server_side),
+        ("--force cannot be used with --dry-run=server", given["force"] and given["dry_run"] == "server"),
+        ("--force cannot be used with --server-side", given["force"] and server_side),
         ("all resources selected for prune without explicitly passing --all", prune and not chosen_ones),
-        ("--prune does not find what was applied with --server-side", prune and server_side),
+        ("--prune cannot be used with --server-side", prune and server_side),
     ):
         if is_made:
             raise CommandError(mistake)
 
 
 async def _found(session: Session, obj: dict[str, Any]) -> ObjectTarget:
-    """Looks several times: an earlier object in the same file may have defined the type."""
+    """Resolves a manifest's target, retrying discovery: its CRD may have just been applied."""
     for pause in (0.0, 0.3, 1.0):
         with contextlib.suppress(UnknownResourceError):
             return await at(session, obj)
@@ -202,21 +201,26 @@ async def _server_side_apply(session: Session, target: ObjectTarget, obj: Obj, g
         if given["dry_run"] != "none" or not (managers := _migrate_managed_fields(after, params["fieldManager"])):
             break
         moved = {"managedFields": managers, "resourceVersion": after["metadata"]["resourceVersion"]}
-        with tolerate(409):  # others have written meanwhile
+        with tolerate(409):  # a concurrent write
             await session.client.patch(target.path, {"metadata": moved}, MERGE)
     return after
 
 
 def _migrate_managed_fields(obj: Obj, name: str) -> list[Obj]:
-    """The object's managedFields, in which `name` has those of earlier applies without --server-side: what the file no
-    longer has would stay theirs. They keep their annotation, for later ones. Empty if there are none.
+    """Returns managedFields with the fields of client-side apply transferred to the manager `name`, so that it can
+    remove them.
+
+    The last-applied annotation gets its own manager, for later client-side applies. Empty if there is nothing to
+    migrate.
     """
     entries: list[Obj] = obj["metadata"].get("managedFields") or []
     old = [one for one in entries if one["operation"] == "Update" and one["manager"].endswith("client-side-apply")]
     own = next((one for one in entries if (one["manager"], one["operation"]) == (name, "Apply")), {})
     fields = reduce(merge_patch.apply, [one["fieldsV1"] for one in old], own.get("fieldsV1"))
     kept = [_MEMORY | {"apiVersion": one["apiVersion"], "time": one["time"]} for one in old[:1]]
-    return kept and [one | {"fieldsV1": fields} if one is own else one for one in entries if one not in old] + kept
+    if not kept:
+        return []
+    return [entry | {"fieldsV1": fields} if entry is own else entry for entry in entries if entry not in old] + kept
 
 
 def difference(original: Obj, modified: Obj, current: Obj, target: ObjectTarget) -> tuple[Obj, str]:
@@ -225,23 +229,22 @@ def difference(original: Obj, modified: Obj, current: Obj, target: ObjectTarget)
     from apimachinery.schema.nodes import SchemaNode
 
     node = type_of(target.type.group, target.type.version, target.type.kind)
-    return three_way_merge.strategic_patch(
-        original, modified, current, node or SchemaNode()
-    ), STRATEGIC if node else MERGE
+    patch = three_way_merge.strategic_patch(original, modified, current, node or SchemaNode())
+    return patch, STRATEGIC if node else MERGE
 
 
 @command("view-last-applied", "words files selector all", above=apply_command)
-@click.option("-o", "--output", type=click.Choice(["yaml", "json"]), default="yaml", help="How to print it.")
+@click.option("-o", "--output", type=click.Choice(["yaml", "json"]), default="yaml", help="Output format.")
 async def view_last_applied_command(session: Session, output: str, **given: Any) -> None:
-    """Show the last configuration that was applied to objects."""
+    """Show the last-applied-configuration annotation of objects."""
     for target in await select_targets(session, given):
         report(_last(target.seen or await session.client.get(target.path)), "", output)
 
 
 @command("set-last-applied", "files output dry-run manager", above=apply_command)
-@click.option("--create-annotation", is_flag=True, help="Also for objects that were never applied.")
+@click.option("--create-annotation", is_flag=True, help="Create the annotation if it is missing.")
 async def set_last_applied_command(session: Session, **given: Any) -> None:
-    """Take files for the last configuration that was applied, without changing anything else."""
+    """Set the last-applied-configuration annotation from files, without changing anything else."""
     for place, obj in manifests(session, given):
         with session.failures.at(place):
             before = await session.client.get((target := await at(session, obj)).path)
@@ -262,10 +265,10 @@ def _last(obj: Obj) -> Obj:
 
 
 @command("diff", "files selector manager")
-@click.option("--server-side", is_flag=True, help="As apply --server-side would do it.")
-@click.option("--force-conflicts", is_flag=True, help="Take over fields others own.")
+@click.option("--server-side", is_flag=True, help="Diff against the result of server-side apply.")
+@click.option("--force-conflicts", is_flag=True, help="With --server-side, take ownership of conflicting fields.")
 async def diff_command(session: Session, **given: Any) -> int:
-    """Show what apply would change. The exit code is 1 if that is something, and 2 after an error."""
+    """Show what `apply` would change. Exits with 1 if there are differences, and 2 on error."""
     try:
         return await _differ(session, {**given, "dry_run": "server", "validate": "Strict"})
     except Exception as error:
@@ -291,7 +294,7 @@ async def _differ(session: Session, given: Obj) -> int:
 
 
 def _compared(program: str, pairs: list[tuple[str, str, str]]) -> int:
-    """Runs a program on two folders, with a file for each object; its exit code."""
+    """Runs a diff tool on two directories with one file per object. Returns its exit code."""
     with TemporaryDirectory(prefix="LIVE-") as live, TemporaryDirectory(prefix="MERGED-") as merged:
         for name, old, new in pairs:
             Path(live, name).write_text(old)
@@ -300,7 +303,7 @@ def _compared(program: str, pairs: list[tuple[str, str, str]]) -> int:
 
 
 def _shown(obj: Obj, other: Obj, when: str) -> str:
-    """As YAML. Of a Secret's values it only tells whether `other` has different ones."""
+    """Renders an object as YAML. Masks Secret values, marking those that differ from `other`."""
     obj = merge_patch.apply(without_managed_fields(obj), {"metadata": {"annotations": {LAST_APPLIED: None}}})
     if obj.get("kind") == "Secret" and (data := obj.get("data")):
         both = data | (other.get("data") or {})

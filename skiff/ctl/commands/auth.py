@@ -17,17 +17,17 @@ from skiff.ctl.printing.formats import printer, report
 from skiff.ctl.session import Session
 from skiff.ctl.targets import ObjectTarget, at, for_creation, lasting, manifests, parse, resolve_targets
 
-auth_command = CommandGroup("auth", help="Ask who you are and what you may do.")
-certificate_command = CommandGroup("certificate", help="Approve or deny requests for certificates.")
+auth_command = CommandGroup("auth", help="Inspect your identity and permissions.")
+certificate_command = CommandGroup("certificate", help="Approve or deny certificate signing requests.")
 _AUTHORIZATION = "/apis/authorization.k8s.io/v1"
 
 
 @command("can-i", "everywhere no-headers subresource", auth_command)
 @click.argument("words", nargs=-1, metavar="VERB [TYPE[/NAME] | /PATH]")
-@click.option("--list", "list_", is_flag=True, help="Everything that is allowed.")
-@click.option("-q", "--quiet", is_flag=True, help="The exit code only.")
+@click.option("--list", "list_", is_flag=True, help="List all allowed actions.")
+@click.option("-q", "--quiet", is_flag=True, help="Print nothing; only set the exit code.")
 async def can_i(session: Session, words: tuple[str, ...], **given: Any) -> None:
-    """Whether an action is allowed: yes (0) or no (1).
+    """Check whether an action is allowed. Exits with 0 for yes and 1 for no.
 
     \b
     skiffctl auth can-i create deployments --as=system:serviceaccount:default:bob
@@ -61,7 +61,7 @@ def _access_review_spec(
         if kind != "*":
             found = catalog.find(kind)
             attributes |= {"group": found.group, "resource": found.plural}
-            if not found.namespaced:  # as the server sees a request: only a namespace is in one, in itself
+            if not found.namespaced:  # the server treats a Namespace as being in itself
                 attributes["namespace"] = attributes["name"] if found.kind == "Namespace" else ""
                 click.echo(f"Warning: resource '{found.plural}' is not namespace scoped\n", err=True)
     except UnknownResourceError:
@@ -89,7 +89,7 @@ def _words(found: list[str] | None) -> str:
 
 @command("whoami", "output", auth_command)
 async def whoami(session: Session, output: str) -> None:
-    """The user as whom the server identifies you."""
+    """Show the user and groups that you are authenticated as."""
     body = {"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"}
     answer = await session.client.create("/apis/authentication.k8s.io/v1/selfsubjectreviews", body)
     if (shape := printer(output)) is not None:
@@ -106,10 +106,10 @@ async def whoami(session: Session, output: str) -> None:
 
 
 @command("reconcile", "files output dry-run", auth_command)
-@click.option("--remove-extra-permissions", is_flag=True, help="Roles lose the rights that the files do not have.")
-@click.option("--remove-extra-subjects", is_flag=True, help="Bindings lose the subjects that the files do not have.")
+@click.option("--remove-extra-permissions", is_flag=True, help="Remove permissions that are not in the files.")
+@click.option("--remove-extra-subjects", is_flag=True, help="Remove binding subjects that are not in the files.")
 async def reconcile(session: Session, **given: Any) -> None:
-    """Give roles and bindings what files say, and leave them what others have added."""
+    """Reconcile RBAC roles and bindings with files, keeping extra permissions and subjects."""
     if given["dry_run"] == "server":
         raise CommandError("auth reconcile has no --dry-run=server; use --dry-run=client")
     for place, obj in manifests(session, given):
@@ -130,15 +130,19 @@ async def reconcile(session: Session, **given: Any) -> None:
 async def _reconciled(
     session: Session, target: ObjectTarget, obj: Obj, is_exact: bool, writes: bool
 ) -> tuple[Obj, str]:
-    """The object, and what had to be done, if anything."""
+    """Reconciles a role or binding. Returns the object and "create", "update", "recreate" or ""."""
     client, collection = session.client, target.type.path(target.namespace)
     present = await client.find(target.path)
     if present is not None and not binds_another_role(present, obj):
         after = merged(present, obj, is_exact)
-        return (await client.replace(target.path, after) if writes else after, "update") if after else (present, "")
+        if not after:
+            return present, ""
+        if writes:
+            return await client.replace(target.path, after), "update"
+        return after, "update"
     if writes:
         if present is not None:  # the role of a binding cannot be changed
-            with tolerate(409):  # what the server would refuse must not cost the old one
+            with tolerate(409):  # validate the new binding before deleting the old one
                 await client.create(collection, for_creation(obj), lasting("server"))
             await client.delete(target.path)
         elif target.namespace:
@@ -150,9 +154,9 @@ async def _reconciled(
 
 
 def _declare(verb: str, answer: str) -> None:
-    @command(verb, "files output", certificate_command, f"Give certificate signing requests the condition {answer}.")
+    @command(verb, "files output", certificate_command, f"{verb.title()} certificate signing requests.")
     @click.argument("names", nargs=-1, metavar="NAME…")
-    @click.option("--force", is_flag=True, help="Also if it has it already.")
+    @click.option("--force", is_flag=True, help="Update the CSR even if it already has this condition.")
     async def run(session: Session, names: tuple[str, ...], force: bool, **given: Any) -> None:
         if given["filename"] or given["kustomize"]:
             targets = await resolve_targets(session, given)

@@ -1,6 +1,4 @@
-"""`patch`: changes fields, by any of the three kinds of patch. `replace`: replaces existing objects by those in files.
-`edit`: opens an object in $EDITOR, and sends the changes as a patch.
-"""
+"""The `patch`, `replace` and `edit` commands."""
 
 import json
 from pathlib import Path
@@ -38,10 +36,10 @@ _KINDS = {"strategic": STRATEGIC, "merge": MERGE, "json": JSON_PATCH}
 
 @command("patch", "words files selector local output dry-run manager subresource")
 @click.option("-p", "--patch", default="", help="The patch, as JSON or YAML.")
-@click.option("--patch-file", default="", help="File that holds it.")
-@click.option("--type", "kind", type=click.Choice(list(_KINDS)), default="strategic", help="Kind of the patch.")
+@click.option("--patch-file", default="", help="File that contains the patch.")
+@click.option("--type", "kind", type=click.Choice(list(_KINDS)), default="strategic", help="Patch type.")
 async def patch_command(session: Session, **given: Any) -> None:
-    """Change fields of objects.
+    """Update objects with a strategic merge patch, a JSON merge patch or a JSON patch.
 
     \b
     skiffctl patch deploy/hello -p '{"spec":{"replicas":2}}'
@@ -65,10 +63,10 @@ def _patch(given: dict[str, Any]) -> Any:
 
 
 @command("replace", "files output dry-run manager validate save-config cascade grace-period timeout subresource")
-@click.option("--force", is_flag=True, help="Delete and create anew; --cascade, --grace-period and --timeout say how.")
+@click.option("--force", is_flag=True, help="Delete and recreate the objects.")
 @click.option("--raw", default="", hidden=True)
 async def replace_command(session: Session, **given: Any) -> None:
-    """Replace objects by those in files."""
+    """Replace objects with the manifests in files."""
     if given["force"] and given["dry_run"] != "none":
         raise CommandError("--dry-run can not be used when --force is set")
     for name, usual in (("grace_period", -1), ("timeout", "0s")):
@@ -89,7 +87,7 @@ async def replace_command(session: Session, **given: Any) -> None:
             if given["force"]:
                 obj = await session.client.create(target.type.path(target.namespace), for_creation(obj), params)
             elif given["dry_run"] != "client":
-                if not obj["metadata"].get("resourceVersion"):  # custom kinds, and some others, demand one
+                if not obj["metadata"].get("resourceVersion"):  # custom resources and some others require it
                     present = await session.client.get(target.path)
                     obj["metadata"]["resourceVersion"] = present["metadata"]["resourceVersion"]
                 obj = await session.client.replace(target.path, obj, params)
@@ -97,7 +95,7 @@ async def replace_command(session: Session, **given: Any) -> None:
 
 
 @command("edit", "words files selector output manager validate save-config subresource")
-@click.option("--output-patch", is_flag=True, help="Show what is sent.")
+@click.option("--output-patch", is_flag=True, help="Print the patch that is sent.")
 async def edit_command(session: Session, **given: Any) -> None:
     """Edit an object in $EDITOR."""
     for target in await select_targets(session, given):

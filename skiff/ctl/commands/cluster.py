@@ -1,6 +1,4 @@
-"""`cluster-info`: shows the addresses of the control plane and of cluster services; `dump` prints nodes, and for each
-namespace events, workloads, services, pods and their logs. `api-resources` and `api-versions`: what the server has.
-"""
+"""The `cluster-info`, `cluster-info dump`, `api-resources` and `api-versions` commands."""
 
 from operator import attrgetter
 from typing import Any
@@ -38,9 +36,9 @@ _TYPES = ("events", "replicationcontrollers", "services", "daemonsets", "deploym
 
 
 @command("dump", "everywhere", above=cluster_info_command)
-@click.option("--namespaces", default="", help="Only these namespaces.")
+@click.option("--namespaces", default="", help="Comma-separated namespaces to dump.")
 async def dump_command(session: Session, everywhere: bool, namespaces: str) -> None:
-    """Print everything that helps to debug a cluster."""
+    """Dump nodes, events, workloads, Services, pods and logs for debugging."""
     places = [one for one in namespaces.split(",") if one] or ["kube-system", session.namespace]
     if everywhere:
         places = [one["metadata"]["name"] for one in await list_objects(session, await of_type(session, "namespaces"))]
@@ -71,17 +69,21 @@ _HEADS = ["NAME", "SHORTNAMES", "APIVERSION", "NAMESPACED", "KIND", "VERBS", "CA
 
 @command("api-resources", "no-headers")
 @click.option(
-    "-o", "--output", type=click.Choice(["", "wide", "name"]), default="", help="wide: verbs too; name: names only."
+    "-o", "--output", type=click.Choice(["", "wide", "name"]), default="", help="Output format."
 )
 @click.option(
-    "--namespaced", type=bool, is_flag=False, flag_value=True, help="Only those in namespaces; =false: others."
+    "--namespaced",
+    type=bool,
+    is_flag=False,
+    flag_value=True,
+    help="Only list namespaced resources; with =false, only cluster-scoped ones.",
 )
-@click.option("--api-group", help="Only of this group.")
-@click.option("--verbs", default="", help="Only those that know all of these verbs.")
-@click.option("--categories", default="", help="Only those in these categories.")
-@click.option("--sort-by", type=click.Choice(["", "name", "kind"]), default="", help="name or kind.")
+@click.option("--api-group", help="Only list resources in this API group.")
+@click.option("--verbs", default="", help="Only list resources that support all of these verbs.")
+@click.option("--categories", default="", help="Only list resources in these categories.")
+@click.option("--sort-by", type=click.Choice(["", "name", "kind"]), default="", help="Field to sort by.")
 async def api_resources_command(session: Session, output: str, no_headers: bool, **given: Any) -> None:
-    """List the resources the server has, with their short names."""
+    """List the API resources that the server supports."""
     verbs, categories = ({*given[key].split(",")} - {""} for key in ("verbs", "categories"))
     found = [
         one
@@ -101,6 +103,6 @@ async def api_resources_command(session: Session, output: str, no_headers: bool,
 
 @command("api-versions")
 async def api_versions_command(session: Session) -> None:
-    """List the API versions the server has, as group/version."""
+    """List the API versions that the server supports, as group/version."""
     for version in sorted((await session.catalog()).versions):
         click.echo(version)

@@ -1,4 +1,4 @@
-"""`config`: look at the kubeconfig, and choose among its contexts."""
+"""`config`: views and modifies kubeconfig files."""
 
 import contextlib
 import copy
@@ -18,7 +18,7 @@ from skiff.ctl.printing.documents import to_yaml
 from skiff.ctl.printing.formats import printer
 from skiff.ctl.session import Flags, Session, kubeconfig_paths, merged_document
 
-config_command = CommandGroup("config", help="Show and change the kubeconfig.")
+config_command = CommandGroup("config", help="View and modify kubeconfig files.")
 _EMPTY: dict[str, Any] = {"apiVersion": "v1", "kind": "Config", "clusters": [], "contexts": [], "users": []}
 _SECRET = {
     "certificate-authority-data": "DATA+OMITTED",
@@ -27,7 +27,7 @@ _SECRET = {
     "token": "REDACTED",
     "password": "REDACTED",
 }
-#: An entry has at most one of each: clients would prefer the older data to a new path.
+#: Mutually exclusive fields. Setting one clears the others, since clients would prefer stale data to a new path.
 _ONE_OF = (
     {"certificate-authority", "certificate-authority-data", "insecure-skip-tls-verify"},
     {"client-certificate", "client-certificate-data"},
@@ -54,12 +54,12 @@ def edit_kubeconfig(flags: Flags, key: str, name: str = "") -> Iterator[dict[str
 
 
 @command("view", "output", config_command)
-@click.option("--raw", is_flag=True, help="Keys and tokens too.")
-@click.option("--minify", is_flag=True, help="Only what the current context needs.")
-@click.option("--flatten", is_flag=True, help="In one piece, with keys, tokens and the content of files.")
+@click.option("--raw", is_flag=True, help="Do not redact keys and tokens.")
+@click.option("--minify", is_flag=True, help="Only show the entries that the current context uses.")
+@click.option("--flatten", is_flag=True, help="Print a self-contained kubeconfig, with files and credentials inline.")
 @click.option("--merge/--no-merge", default=True, hidden=True)
 def view(session: Session, raw: bool, minify: bool, flatten: bool, merge: bool, output: str) -> None:
-    """Show the kubeconfig, all files as one."""
+    """Show the merged kubeconfig."""
     document = {**_EMPTY, "current-context": "", **merged_document(session.flags)}
     if session.flags.context:
         document["current-context"] = session.flags.context
@@ -92,7 +92,7 @@ def _minified(document: dict[str, Any]) -> dict[str, Any]:
 
 @command("get-contexts", "no-headers", config_command)
 @click.argument("name", default="")
-@click.option("-o", "--output", type=click.Choice(["", "name"]), default="", help="name: names only.")
+@click.option("-o", "--output", type=click.Choice(["", "name"]), default="", help="Output format.")
 def get_contexts(session: Session, name: str, output: str, no_headers: bool) -> None:
     """List the contexts."""
     document = merged_document(session.flags)
@@ -109,7 +109,7 @@ def get_contexts(session: Session, name: str, output: str, no_headers: bool) -> 
 
 @command("current-context", "", config_command)
 def current_context(session: Session) -> None:
-    """Show which context is current."""
+    """Print the current context."""
     name = merged_document(session.flags).get("current-context")
     if not name:
         raise CommandError("current-context is not set")
@@ -119,7 +119,7 @@ def current_context(session: Session) -> None:
 @command("use-context", "", config_command)
 @click.argument("name")
 def use_context(session: Session, name: str) -> None:
-    """Choose the current context."""
+    """Set the current context."""
     if not any(one["name"] == name for one in merged_document(session.flags).get("contexts") or ()):
         raise CommandError(f'no context exists with the name: "{name}"')
     with edit_kubeconfig(session.flags, "current-context") as document:
@@ -128,7 +128,7 @@ def use_context(session: Session, name: str) -> None:
 
 
 def _put(flags: Flags, kind: str, name: str, fields: dict[str, Any]) -> str:
-    """Makes or changes an entry of the kubeconfig, and says which of both. Empty and false values remove fields."""
+    """Creates or updates a kubeconfig entry; empty and false values remove fields. Returns "created" or "modified"."""
     with edit_kubeconfig(flags, f"{kind}s", name) as document:
         entries = document[f"{kind}s"] = document.get(f"{kind}s") or []  # kubectl writes null for none
         entry = next((one for one in entries if one["name"] == name), None)
@@ -144,9 +144,9 @@ def _put(flags: Flags, kind: str, name: str, fields: dict[str, Any]) -> str:
 
 @command("set-context", "", config_command)
 @click.argument("name", default="")
-@click.option("--current", is_flag=True, help="The current context.")
+@click.option("--current", is_flag=True, help="Modify the current context.")
 def set_context(session: Session, name: str, current: bool) -> None:
-    """Make or change a context; --cluster, --user and --namespace say how."""
+    """Create or update a context from --cluster, --user and --namespace."""
     flags = session.flags
     if current:
         name = str(merged_document(flags).get("current-context") or "")
@@ -156,7 +156,7 @@ def set_context(session: Session, name: str, current: bool) -> None:
     click.echo(f'Context "{name}" {_put(flags, "context", name, fields)}.')
 
 
-#: Fields of entries: the names of these may have dots, too.
+#: The known field names, needed to split property paths because entry names may contain dots.
 _FIELDS = {"cluster", "user", "namespace", "server", "tls-server-name", "proxy-url", "tokenFile", "token"}.union(
     *_ONE_OF
 )
@@ -167,33 +167,33 @@ def _place(path: str) -> tuple[str, str, str]:
     kind, _, name = path.partition(".")
     rest, _, field = name.rpartition(".")
     if kind not in ("current-context", "clusters", "contexts", "users"):
-        raise CommandError(f"there is no property {path}: write it like contexts.NAME.namespace")
+        raise CommandError(f"unknown property {path}; use a path like contexts.NAME.namespace")
     return (kind, rest, field) if field in _FIELDS else (kind, name, "")
 
 
 @command("set", "", config_command)
 @click.argument("path")
 @click.argument("value")
-@click.option("--set-raw-bytes", is_flag=True, help="The value of a field like client-key-data is not base64 yet.")
+@click.option("--set-raw-bytes", is_flag=True, help="Base64-encode VALUE, for fields like client-key-data.")
 def set_property(session: Session, path: str, value: str, set_raw_bytes: bool) -> None:
-    """Set a property, as current-context, contexts.NAME.namespace or users.NAME.token."""
+    """Set a property, such as current-context, contexts.NAME.namespace or users.NAME.token."""
     kind, name, field = _place(path)
     if field:
-        text = "".join(value.split()) if field.endswith("-data") else value  # base64 has often line breaks
+        text = "".join(value.split()) if field.endswith("-data") else value  # base64 often has line breaks
         new = b64encode(value.encode()).decode() if set_raw_bytes else text
         _put(session.flags, kind[:-1], name, {field: new == "true" if field.startswith("insecure") else new})
     elif path == "current-context":
         with edit_kubeconfig(session.flags, path) as document:
             document[path] = value
     else:
-        raise CommandError(f"{path} is no single field")
+        raise CommandError(f"{path} is not a single field")
     click.echo(f'Property "{path}" set.')
 
 
 @command("unset", "", config_command)
 @click.argument("path")
 def unset_property(session: Session, path: str) -> None:
-    """Remove a property, an entry, as contexts.NAME, or all of a kind."""
+    """Remove a property, an entry such as contexts.NAME, or a whole section."""
     _unset(session.flags, *_place(path))
     click.echo(f'Property "{path}" unset.')
 
@@ -213,7 +213,7 @@ def _unset(flags: Flags, kind: str, name: str, field: str = "") -> None:
 @click.argument("old")
 @click.argument("new")
 def rename_context(session: Session, old: str, new: str) -> None:
-    """Give a context another name."""
+    """Rename a context."""
     known = merged_document(session.flags)
     names = [one["name"] for one in known["contexts"]]
     if old not in names or new in names:
@@ -230,9 +230,9 @@ def rename_context(session: Session, old: str, new: str) -> None:
 def _declare_set(command_name: str, kind: str, files: str, others: str) -> None:
     flags = ", ".join(f"--{one}" for one in f"{others} {files}".split())
 
-    @command(command_name, "", config_command, f"Make or change a {kind}; {flags} say how.")
+    @command(command_name, "", config_command, f"Create or update a {kind} from {flags}.")
     @click.argument("name")
-    @click.option("--embed-certs", is_flag=True, help="Copy the files into the kubeconfig.")
+    @click.option("--embed-certs", is_flag=True, help="Embed the certificate and key files in the kubeconfig.")
     def put(session: Session, name: str, embed_certs: bool) -> None:
         fields = {one: getattr(session.flags, one.replace("-", "_")) for one in f"{others} {files}".split()}
         for one in files.split():
@@ -250,7 +250,7 @@ _declare_set("set-credentials", "user", "client-certificate client-key", "token"
 
 
 def _declare(kind: str) -> None:
-    @command(f"delete-{kind}", "", config_command, f"Remove a {kind}.")
+    @command(f"delete-{kind}", "", config_command, f"Delete a {kind} from the kubeconfig.")
     @click.argument("name")
     def delete(session: Session, name: str) -> None:
         if all(one["name"] != name for one in merged_document(session.flags)[f"{kind}s"]):

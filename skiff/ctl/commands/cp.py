@@ -21,7 +21,7 @@ _IN_MEMORY = 8 * 1024 * 1024
 @command("cp", "container")
 @click.argument("source")
 @click.argument("destination")
-@click.option("--no-preserve", is_flag=True, help="Do not keep owners and modes.")
+@click.option("--no-preserve", is_flag=True, help="Do not preserve file ownership in the container.")
 async def cp_command(session: Session, source: str, destination: str, container: str, no_preserve: bool) -> None:
     """Copy files into and out of containers.
 
@@ -46,7 +46,7 @@ async def cp_command(session: Session, source: str, destination: str, container:
                 session, f"{place}/exec?{stream_options.query(chosen, ['test', '-d', path])}", stream_options
             )
             if is_folder == 0:
-                there /= os.path.basename(source.rstrip("/"))  # of `folder/.`, a dot: what is in it
+                there /= os.path.basename(source.rstrip("/"))  # `dir/.` copies the directory's contents
             with tarfile.open(fileobj=packed, mode="w|") as archive:
                 archive.add(source, arcname=there.name)
             packed.seek(0)
@@ -73,7 +73,10 @@ def remote(word: str) -> tuple[str, str, str] | None:
 
 
 def unpack(packed: tempfile.SpooledTemporaryFile[bytes], name: str, destination: Path) -> None:
-    """Extracts the file `name` of the archive to `destination`, or what its folder `name` has; writes nowhere else."""
+    """Extracts the archive's file `name`, or the contents of that directory, to `destination`.
+
+    Skips paths outside it.
+    """
     with tarfile.open(fileobj=packed, mode="r:") as archive:
         for member in archive:
             if member.name == name and member.isfile() and destination.is_dir():
@@ -93,4 +96,4 @@ def unpack(packed: tempfile.SpooledTemporaryFile[bytes], name: str, destination:
                     shutil.copyfileobj(data, file)
                 target.chmod(member.mode & 0o777)
             else:
-                click.echo(f"warning: skipping {member.name!r}: only files and folders are copied", err=True)
+                click.echo(f"warning: skipping {member.name!r}: only files and directories are copied", err=True)

@@ -6,7 +6,7 @@ import os
 import re
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from functools import partial, wraps
+from functools import wraps
 from pathlib import Path
 from typing import Any
 
@@ -28,7 +28,7 @@ Body = Callable[[Session, str, Obj], Awaitable[Obj]]
 
 
 @group("create", f"files selector {CREATE_OPTIONS}")
-@click.option("--edit", is_flag=True, help="Open each in $EDITOR before.")
+@click.option("--edit", is_flag=True, help="Edit each object in $EDITOR before creating it.")
 @click.option("--raw", default="", hidden=True)
 async def create_command(session: Session, **given: Any) -> None:
     """Create objects from files or flags.
@@ -47,7 +47,7 @@ async def create_command(session: Session, **given: Any) -> None:
     for place, obj in manifests(session, given):
         with session.failures.at(place):
             if given["edit"]:
-                await edit_object(obj, partial(made, session, given=given))
+                await edit_object(obj, lambda edited: made(session, edited, given))
             else:
                 await made(session, obj, given)
 
@@ -63,7 +63,7 @@ async def send_raw(session: Session, method: str, given: dict[str, Any]) -> None
 
 
 async def made(session: Session, obj: dict[str, Any], given: dict[str, Any], what: str = "created") -> dict[str, Any]:
-    """Creates an object and reports it with the word `what`; a dry run only reports."""
+    """Creates an object and prints the result. A client-side dry run only prints."""
     dry_run = given.get("dry_run", "none")
     if given.get("save_config"):
         obj = with_last_applied(obj)
@@ -110,9 +110,9 @@ creates("serviceaccount sa", "v1 ServiceAccount", summary="Create a service acco
 @creates("deployment deploy", "apps/v1 Deployment")
 @click.argument("words", nargs=-1, metavar="[-- COMMAND…]")
 @click.option(
-    "--image", multiple=True, callback=split_commas, required=True, help="Image; several make several containers."
+    "--image", multiple=True, callback=split_commas, required=True, help="Image to run; one container per image."
 )
-@click.option("-r", "--replicas", type=int, default=1, help="How many pods.")
+@click.option("-r", "--replicas", type=int, default=1, help="Number of replicas.")
 @click.option("--port", type=int, default=0, help="Port the container listens on.")
 async def _deployment(session: Session, name: str, given: Obj) -> Obj:
     """Create a deployment."""
@@ -141,7 +141,7 @@ def job_spec(name: str, given: Obj, restart: str) -> Obj:
 @creates("job", "batch/v1 Job")
 @click.argument("words", nargs=-1, metavar="[-- COMMAND…]")
 @click.option("--image", default="", help="Image to run.")
-@click.option("--from", "source", default="", help="cronjob/NAME to take the template from.")
+@click.option("--from", "source", default="", help="Create the job from a cron job, as cronjob/NAME.")
 async def _job(session: Session, name: str, given: Obj) -> Obj:
     """Create a job."""
     if bool(given["image"]) == bool(given["source"]):
@@ -194,7 +194,7 @@ def load_data_sources(literals: Sequence[str], files: Sequence[str], environment
 
 @creates("configmap cm", "v1 ConfigMap", "data")
 async def _config_map(session: Session, name: str, given: Obj) -> Obj:
-    """Create a config map from files and words."""
+    """Create a config map from files, directories or literal values."""
     obj: Obj = {}
     for key, content in load_data_sources(given["from_literal"], given["from_file"], given["from_env_file"]).items():
         try:
@@ -216,15 +216,15 @@ def _secret(kind: str, data: dict[str, bytes]) -> Obj:
 @creates("generic", "v1 Secret", "data", secret)
 @click.option("--type", "kind", default="Opaque", help="Type of the secret.")
 async def _generic(session: Session, name: str, given: Obj) -> Obj:
-    """Create a secret from files and words."""
+    """Create a secret from files, directories or literal values."""
     return _secret(given["kind"], load_data_sources(given["from_literal"], given["from_file"], given["from_env_file"]))
 
 
 @creates("tls", "v1 Secret", above=secret)
-@click.option("--cert", required=True, help="PEM file of the certificate.")
-@click.option("--key", required=True, help="PEM file of its key.")
+@click.option("--cert", required=True, help="Path to the PEM certificate.")
+@click.option("--key", required=True, help="Path to the PEM private key.")
 async def _tls(session: Session, name: str, given: Obj) -> Obj:
-    """Create a secret of a certificate and its key."""
+    """Create a TLS secret from a certificate and its private key."""
     from cryptography.x509 import load_pem_x509_certificate
 
     from component_base.private_keys import load_key
@@ -234,17 +234,17 @@ async def _tls(session: Session, name: str, given: Obj) -> Obj:
     with suppress(ValueError, TypeError, UnsupportedAlgorithm):
         fits = load_pem_x509_certificate(data["tls.crt"]).public_key() == load_key(data["tls.key"]).public_key()
     if not fits:
-        raise CommandError(f"{cert} and {key} are not the PEM files of a certificate and its key, without a password")
+        raise CommandError(f"{cert} and {key} must be a PEM certificate and its unencrypted private key")
     return _secret("kubernetes.io/tls", data)
 
 
 @creates("docker-registry", "v1 Secret", above=secret)
 @click.option("--docker-server", "registry", default="https://index.docker.io/v1/", help="Address of the registry.")
-@click.option("--docker-username", "username", required=True, help="Who pulls.")
-@click.option("--docker-password", "password", required=True, help="The password or token.")
-@click.option("--docker-email", "email", default="", help="An address, if the registry wants one.")
+@click.option("--docker-username", "username", required=True, help="Registry username.")
+@click.option("--docker-password", "password", required=True, help="Registry password or token.")
+@click.option("--docker-email", "email", default="", help="Email address for the registry.")
 async def _docker_registry(session: Session, name: str, given: Obj) -> Obj:
-    """Create a secret with which pods pull images."""
+    """Create an image pull secret for a private registry."""
     login = {key: given[key] for key in ("username", "password", "email") if given[key]}
     login["auth"] = base64.b64encode(f"{given['username']}:{given['password']}".encode()).decode()
     file = json.dumps({"auths": {given["registry"]: login}})
@@ -253,10 +253,10 @@ async def _docker_registry(session: Session, name: str, given: Obj) -> Obj:
 
 @command("token", "output", create_command)
 @click.argument("name")
-@click.option("--audience", multiple=True, help="Whom the token is for.")
-@click.option("--duration", default="", help="How long it is good, e.g. 1h.")
+@click.option("--audience", multiple=True, help="Audience of the token; may be repeated.")
+@click.option("--duration", default="", help="Lifetime of the token, such as 1h.")
 async def token(session: Session, name: str, audience: tuple[str, ...], duration: str, output: str) -> None:
-    """Ask for a token of a service account."""
+    """Request a service account token."""
     spec: dict[str, Any] = {"audiences": list(audience)} if audience else {}
     if duration:
         spec["expirationSeconds"] = int(seconds(duration))
@@ -269,12 +269,12 @@ async def token(session: Session, name: str, audience: tuple[str, ...], duration
 
 def _role(kind: str, *more: Callable[[Body], Body]) -> None:
     @click.option(
-        "--verb", multiple=True, callback=split_commas, help="get, list, watch, create, update, patch, delete, *."
+        "--verb", multiple=True, callback=split_commas, help="Verbs to allow, such as get,list or *."
     )
     @click.option(
-        "--resource", multiple=True, callback=split_commas, help="Resources, as pods or deployments.apps/scale."
+        "--resource", multiple=True, callback=split_commas, help="Resources, such as pods or deployments.apps/scale."
     )
-    @click.option("--resource-name", multiple=True, help="Only objects of these names.")
+    @click.option("--resource-name", multiple=True, help="Limit the rule to objects with this name; may be repeated.")
     async def body(session: Session, name: str, given: Obj) -> Obj:
         if labels := given.get("aggregation_rule"):
             wanted = dict(one.partition("=")[::2] for one in labels)
@@ -305,20 +305,24 @@ _role("Role")
 _role(
     "ClusterRole",
     click.option(
-        "--aggregation-rule", multiple=True, callback=split_commas, help="LABEL=VALUE of the roles that it joins."
+        "--aggregation-rule", multiple=True, callback=split_commas, help="Aggregate the roles with this LABEL=VALUE."
     ),
-    click.option("--non-resource-url", multiple=True, callback=split_commas, help="Paths, as /metrics or /logs/*."),
+    click.option("--non-resource-url", multiple=True, callback=split_commas, help="URL paths, such as /metrics."),
 )
 
 
 def with_subjects(function: Any) -> Any:
-    for name, about in (("serviceaccount", "NAMESPACE:NAME."), ("group", "Group."), ("user", "User name.")):
+    for name, about in (
+        ("serviceaccount", "Service account to bind, as NAMESPACE:NAME; may be repeated."),
+        ("group", "Group to bind; may be repeated."),
+        ("user", "User to bind; may be repeated."),
+    ):
         function = click.option(f"--{name}", f"{name}s", multiple=True, help=about)(function)
     return function
 
 
 def subjects_of(session: Session, given: dict[str, Any]) -> list[Obj]:
-    """The subjects of a binding, from the flags of `with_subjects`."""
+    """Returns a binding's subjects, removing the flags of `subject_options` from `options`."""
     subjects = [{"kind": "User", "apiGroup": _RBAC, "name": one} for one in given.pop("users")]
     subjects += [{"kind": "Group", "apiGroup": _RBAC, "name": one} for one in given.pop("groups")]
     for one in given.pop("serviceaccounts"):
@@ -330,7 +334,7 @@ def subjects_of(session: Session, given: dict[str, Any]) -> list[Obj]:
 
 
 def _binding(kind: str, where: str = "") -> None:
-    @creates(kind.lower(), f"{_RBAC}/v1 {kind}", summary=f"Bind a role to users, groups or accounts{where}.")
+    @creates(kind.lower(), f"{_RBAC}/v1 {kind}", summary=f"Bind a role to users, groups or service accounts{where}.")
     @click.option("--clusterrole", default="", help="Cluster role to bind.")
     @click.option("--role", default="", help="Role to bind.", hidden=kind != "RoleBinding")
     @with_subjects

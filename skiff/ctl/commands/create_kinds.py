@@ -32,8 +32,8 @@ def _pair(text: str, separator: str, form: str) -> list[str]:
 @creates("cronjob cj", "batch/v1 CronJob")
 @click.argument("words", nargs=-1, metavar="[-- COMMAND…]")
 @click.option("--image", required=True, help="Image to run.")
-@click.option("--schedule", required=True, help="When: minute, hour, day, month and weekday, as '*/5 * * * *'.")
-@click.option("--restart", type=click.Choice(["OnFailure", "Never"]), default="OnFailure", help="Or Never.")
+@click.option("--schedule", required=True, help="Schedule in cron format, such as '*/5 * * * *'.")
+@click.option("--restart", type=click.Choice(["OnFailure", "Never"]), default="OnFailure", help="Pod restart policy.")
 async def _cron_job(session: Session, name: str, given: Obj) -> Obj:
     """Create a cron job."""
     job = {"metadata": {"name": name}, "spec": job_spec(name, given, given["restart"])}
@@ -57,25 +57,25 @@ def _service(kind: str, *options: click.Option) -> None:
         return {"metadata": {"labels": {"app": name}}, "spec": spec}
 
     tcp = click.Option(
-        ["--tcp"], multiple=True, callback=split_commas, help="PORT or PORT:TARGET; several make several ports."
+        ["--tcp"], multiple=True, callback=split_commas, help="TCP port, as PORT[:TARGET_PORT]; may be repeated."
     )
     vars(body)["__click_params__"] = [*options, tcp]
     creates(kind.lower(), "v1 Service", above=service, summary=f"Create a service of type {kind}.")(body)
 
 
-_service("ClusterIP", click.Option(["--clusterip"], default="", help="Its address; None: that of each pod."))
-_service("NodePort", click.Option(["--node-port"], type=int, default=0, help="The port of the nodes."))
+_service("ClusterIP", click.Option(["--clusterip"], default="", help="Cluster IP, or None for a headless service."))
+_service("NodePort", click.Option(["--node-port"], type=int, default=0, help="Port to expose on each node."))
 _service("LoadBalancer")
-_service("ExternalName", click.Option(["--external-name"], required=True, help="The name that it stands for."))
+_service("ExternalName", click.Option(["--external-name"], required=True, help="External DNS name of the service."))
 
 _RULE = re.compile(r"([\w*.-]*)(/[^=]*)=([\w-]+):([\w-]+)(?:,tls(?:=([\w.-]+))?)?")
 
 
 @creates("ingress ing", "networking.k8s.io/v1 Ingress")
-@click.option("--rule", multiple=True, help="HOST/PATH=SERVICE:PORT[,tls[=SECRET]]; /PATH* for all below it.")
-@click.option("--class", default="", help="Its ingress class.")
-@click.option("--default-backend", default="", help="SERVICE:PORT for all other requests.")
-@click.option("--annotation", multiple=True, help="KEY=VALUE.")
+@click.option("--rule", multiple=True, help="HOST/PATH=SERVICE:PORT[,tls[=SECRET]]; /PATH* matches a prefix.")
+@click.option("--class", default="", help="Name of the IngressClass.")
+@click.option("--default-backend", default="", help="SERVICE:PORT for requests that match no rule.")
+@click.option("--annotation", multiple=True, help="Annotation, as KEY=VALUE; may be repeated.")
 async def _ingress(session: Session, name: str, given: Obj) -> Obj:
     """Create an ingress."""
 
@@ -105,27 +105,27 @@ async def _ingress(session: Session, name: str, given: Obj) -> Obj:
 
 
 @creates("quota resourcequota", "v1 ResourceQuota")
-@click.option("--hard", default="", help="The limits, as pods=5,requests.cpu=2.")
+@click.option("--hard", default="", help="Hard limits, such as pods=5,requests.cpu=2.")
 async def _quota(session: Session, name: str, given: Obj) -> Obj:
-    """Create a quota."""
+    """Create a resource quota."""
     return {"spec": {"hard": parse_mapping(given["hard"])}}
 
 
 @creates("priorityclass pc", "scheduling.k8s.io/v1 PriorityClass")
-@click.option("--value", type=int, default=0, help="Pods with a higher one go first.")
-@click.option("--description", default="", help="When to use it.")
-@click.option("--global-default", is_flag=True, help="For pods without a class.")
+@click.option("--value", type=int, default=0, help="Priority value; higher is scheduled first.")
+@click.option("--description", default="", help="Description of when to use this class.")
+@click.option("--global-default", is_flag=True, help="Use this class for pods without a priorityClassName.")
 async def _priority_class(session: Session, name: str, given: Obj) -> Obj:
     """Create a priority class."""
     return {"value": given["value"], **_given(description=given["description"], globalDefault=given["global_default"])}
 
 
 @creates("poddisruptionbudget pdb", "policy/v1 PodDisruptionBudget")
-@click.option("--selector", required=True, help="Labels of the pods, as app=web.")
-@click.option("--min-available", default="", help="So many stay, or so many per cent.")
-@click.option("--max-unavailable", default="", help="So many may go at a time.")
+@click.option("--selector", required=True, help="Label selector for the pods, such as app=web.")
+@click.option("--min-available", default="", help="Minimum number or percentage of available pods.")
+@click.option("--max-unavailable", default="", help="Maximum number or percentage of unavailable pods.")
 async def _budget(session: Session, name: str, given: Obj) -> Obj:
-    """Create a disruption budget."""
+    """Create a pod disruption budget."""
     limits = _given(minAvailable=given["min_available"], maxUnavailable=given["max_unavailable"])
     labels = {"matchLabels": parse_mapping(given["selector"])}
     return {"spec": {"selector": labels, **{field: _number(text) for field, text in limits.items()}}}

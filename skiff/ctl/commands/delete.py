@@ -13,7 +13,7 @@ from skiff.ctl.printing.formats import DRY_RUN_SUFFIXES
 from skiff.ctl.session import Session, seconds
 from skiff.ctl.targets import ObjectTarget, delete_options, lasting, select_targets, wait_for_deletion
 
-#: Seconds for what --force deletes to go, unless --timeout says another time.
+#: How long --force waits for the deletion, unless --timeout is set.
 _FORCE_TIMEOUT_SECONDS = 300
 
 
@@ -21,10 +21,10 @@ _FORCE_TIMEOUT_SECONDS = 300
     "delete", "words files selector field-selector everywhere all ignore-not-found cascade timeout grace-period dry-run"
 )
 @click.option("--wait/--no-wait", default=True, help="Wait until the objects are gone.")
-@click.option("--now", is_flag=True, help="A grace period of 1.")
-@click.option("--force", is_flag=True, help="With --grace-period=0: do not wait for the node.")
-@click.option("-o", "--output", type=click.Choice(["", "name"]), default="", help="name: TYPE/NAME only.")
-@click.option("-i", "--interactive", is_flag=True, help="Ask first.")
+@click.option("--now", is_flag=True, help="Same as --grace-period=1.")
+@click.option("--force", is_flag=True, help="Delete immediately, without waiting for graceful termination.")
+@click.option("-o", "--output", type=click.Choice(["", "name"]), default="", help="Output format.")
+@click.option("-i", "--interactive", is_flag=True, help="Ask for confirmation before deleting.")
 @click.option("--raw", default="", hidden=True)
 async def delete_command(session: Session, **given: Any) -> None:
     """Delete objects.
@@ -36,13 +36,13 @@ async def delete_command(session: Session, **given: Any) -> None:
     """
     if given["raw"]:
         if given["dry_run"] != "none":
-            raise CommandError("--raw does not go with --dry-run: add ?dryRun=All to the path")
+            raise CommandError("--raw cannot be used with --dry-run: add ?dryRun=All to the path")
         await session.client.delete(given["raw"])
         return
     ignores_missing, dry_run = given["ignore_not_found"], given["dry_run"]
     grace = given["grace_period"]
     if ((given["now"] or given["force"]) and grace > 0) or (given["now"] and given["force"]):
-        raise CommandError("--now, --force and a --grace-period above 0 do not go together")
+        raise CommandError("--now, --force and a --grace-period above 0 are mutually exclusive")
     if given["force"]:
         grace = 0
     elif given["now"] or grace == 0:  # only --force leaves a pod behind that may still run
@@ -72,11 +72,11 @@ async def delete_command(session: Session, **given: Any) -> None:
             else:
                 response = await session.client.delete(target.path, body, lasting(dry_run))
         except StatusError as error:
-            # What is found by a list may go with what was deleted before it.
+            # A listed object may have been garbage-collected with one deleted earlier.
             if not (error.code == 404 and (ignores_missing or are_listed)):
                 session.failures.tell(error)
             continue
-        # By its uid, a new object of the same name is told from this one.
+        # The UID distinguishes this object from a new one with the same name.
         deleted.append((target, (response.get("details") or response.get("metadata") or {}).get("uid") or ""))
         print_deleted(
             target, given["output"], "force deleted" if given["force"] else "deleted", DRY_RUN_SUFFIXES[dry_run]
@@ -88,7 +88,7 @@ async def delete_command(session: Session, **given: Any) -> None:
 
 
 async def delete_for_recreate(session: Session, targets: list[ObjectTarget], given: Mapping[str, Any]) -> None:
-    """For --force: deletes objects that will be made anew, and waits until they are gone."""
+    """Deletes objects that --force will recreate, and waits until they are gone."""
     options = delete_options({**given, "grace_period": given["grace_period"] or 1})
     for target in targets:
         with tolerate(404):

@@ -37,7 +37,7 @@ def describer(kind: str, group: str) -> Describer:
 
 
 @command("describe", "words files selector everywhere")
-@click.option("--show-events/--no-show-events", default=True, help="With the events of each object.")
+@click.option("--show-events/--no-show-events", default=True, help="Show each object's events.")
 @click.option("--chunk-size", type=int, default=500, hidden=True)
 async def describe_command(session: Session, **given: Any) -> None:
     """Show objects in detail, with their events.
@@ -77,7 +77,7 @@ async def _objects(session: Session, target: ObjectTarget, selector: str) -> lis
 
 
 async def _around(session: Session, obj: Obj, with_events: bool) -> RelatedObjects:
-    """Reads in parallel, and leaves out what this user may not read."""
+    """Fetches an object's related objects concurrently, skipping those that the user may not read."""
     kind, name, place = obj.get("kind"), obj["metadata"]["name"], obj["metadata"].get("namespace", "")
     read = partial(list_if_allowed, session)
     asked = {"events": events_of(session, obj)} if with_events else {}

@@ -15,9 +15,9 @@ from skiff.ctl.targets import items_of, of_type, resolve, watch_after_list
 
 
 @command("events", "everywhere output no-headers")
-@click.option("--for", "about", default="", help="TYPE/NAME they are about.")
-@click.option("--types", default="", help="Normal, Warning.")
-@click.option("-w", "--watch", is_flag=True, help="Go on as they happen.")
+@click.option("--for", "about", default="", help="Only show events for this object, as TYPE/NAME.")
+@click.option("--types", default="", help="Only show events of these types: Normal, Warning.")
+@click.option("-w", "--watch", is_flag=True, help="Watch for new events after listing.")
 async def events_command(
     session: Session, everywhere: bool, output: str, about: str, types: str, watch: bool, no_headers: bool
 ) -> None:
@@ -31,7 +31,7 @@ async def events_command(
     target = await of_type(session, "events", "" if everywhere else session.namespace)
     wanted = {word.capitalize() for word in types.split(",") if word}
     params, shape, columns = {"fieldSelector": fields} if fields else {}, printer(output), Columns()
-    listing = await session.client.get(target.path, params)  # in one piece: the watch begins where it ends
+    listing = await session.client.get(target.path, params)  # unpaginated: the watch resumes from this list
     found = [event for event in items_of(listing, target.type) if not wanted or event.get("type") in wanted]
     found.sort(key=last_seen)
     if shape is not None:

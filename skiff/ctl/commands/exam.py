@@ -35,27 +35,29 @@ from skiff.learn.environment import KubeconfigCluster, LessonEnvironment
 from skiff.learn.exam import clock, draw, report
 from skiff.learn.lesson import LESSONS_DIRECTORY, Lesson
 
-#: What was begun in the last moment may still become ready.
+#: Lets last-second changes become ready before grading.
 GRACE_SECONDS = 2
-#: The apiserver notes requests only while somebody asks for them, every ten seconds at least.
+#: The apiserver only records requests while it is polled at least every ten seconds.
 POLL_SECONDS = 2
 SYNC_SECONDS = 15
-#: What the process of the log says when it has begun.
+#: Printed by the logger process once it has started.
 READY = "ready"
 #: Written by the cluster, not by the learner.
 _ROUTINE = ("events", "leases", "endpoints", "endpointslices", "controllerrevisions")
 _SERVICES = ("system:", "kube-", "kubelet", "skiff-", "skiffctl-learn")
-_SILENT = ("status", "kind: ", "apiVersion: ")  # answers to lists lack the kind
+_SILENT = ("status", "kind: ", "apiVersion: ")  # list items lack kind and apiVersion
 _LONG = 110
 
 
 def _present(session: Session) -> dict[str, Any]:
-    """`tasks` with their points, `server`, `end`, and `before`: the namespace where the learner worked."""
+    """Returns the running exam: `tasks` with their points, `server`, `end`, and `before`, the learner's previous
+    namespace.
+    """
     if not (exam_directory() / "exam.json").exists():
-        raise CommandError(f"no exam has begun: `{SELF} exam` begins one")
+        raise CommandError(f"no exam is running; `{SELF} exam` starts one")
     found: dict[str, Any] = json.loads((exam_directory() / "exam.json").read_text())
     if session.config.server != found["server"]:
-        place = f"the exam is in the cluster {found['server']}: choose its context"
+        place = f"the exam is in the cluster {found['server']}: switch to its context"
         raise CommandError(f"{place}, or remove {exam_directory()} if this cluster is gone")
     return found
 
@@ -66,15 +68,15 @@ def _note(**line: Any) -> None:
 
 
 @group("exam", "")
-@click.option("--minutes", type=click.IntRange(1, 600), default=120, show_default=True, help="How long it takes.")
-@click.option("--seed", type=int, help="Repeats the tasks of an earlier exam.")
+@click.option("--minutes", type=click.IntRange(1, 600), default=120, show_default=True, help="Time limit.")
+@click.option("--seed", type=int, help="Random seed, to repeat the tasks of an earlier exam.")
 @YES
 def exam_command(session: Session, minutes: int, seed: int | None, yes: bool) -> None:
-    """Solve 17 tasks against the clock, without hints. Again: the tasks, and how much time is left.
+    """Take a timed practice exam of 17 tasks, without hints. Run it again to see the tasks and the time left.
 
     \b
-    skiffctl learn exam show 3     the third task; kubectl then works in its namespace
-    skiffctl learn exam end        the points, and what you did
+    skiffctl learn exam show 3     show task 3 and switch to its namespace
+    skiffctl learn exam end        finish, and show your score and activity
     """
     if not (exam_directory() / "exam.json").exists():
         _begin(session, minutes, system_rng().randrange(10_000) if seed is None else seed, yes)
@@ -89,14 +91,14 @@ def exam_command(session: Session, minutes: int, seed: int | None, yes: bool) ->
 
 
 def _begin(session: Session, minutes: int, seed: int, yes: bool) -> None:
-    """Returns when all scenes are set and the log has begun. If that fails, it removes everything again."""
+    """Sets up all tasks and starts the logger. Cleans up if that fails."""
     learner = Learner(session)
     confirm_cluster(session, learner, yes)
     if learner.entry:
         learner.leave()
     cluster = KubeconfigCluster(learner.kubeconfig, "default")
     tasks = draw(seed, lambda lesson: not lesson.lacks(cluster))
-    click.echo(f"Setting the scenes of {len(tasks)} tasks … (--seed {seed} repeats this choice)", err=True)
+    click.echo(f"Setting up {len(tasks)} tasks … (--seed {seed} repeats this choice)", err=True)
     before = learner.work_in("default")
     found = {"tasks": tasks, "server": session.config.server, "end": session.now() + minutes * 60, "before": before}
     try:
@@ -112,17 +114,17 @@ def _begin(session: Session, minutes: int, seed: int, yes: bool) -> None:
 
 
 def _start_log(session: Session) -> None:
-    """Starts the process of the log unless it runs, since it does not outlive a restart of the machine."""
+    """Starts the logger process unless it is running; it does not survive a reboot."""
     with (exam_directory() / "log").open("a+") as log:
         try:
             fcntl.flock(log, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             return
         program, pipe = again(session, "exam", "keep-log"), subprocess.PIPE
-        # With the file, the process has the lock until it ends.
+        # The child inherits the file, and so holds the lock until it exits.
         process = subprocess.Popen(program, stdin=log, stdout=pipe, stderr=subprocess.STDOUT, start_new_session=True)
     if process.stdout and (message := process.stdout.readline().decode().strip()) != READY:
-        raise CommandError(f"the exam has no log: {message}")
+        raise CommandError(f"cannot start the exam log: {message}")
 
 
 def _each(session: Session, found: dict[str, Any], work: Callable[[LessonEnvironment], None]) -> None:
@@ -144,10 +146,10 @@ def _clear(session: Session, found: dict[str, Any]) -> None:
 @command("show", "", exam_command)
 @click.argument("number", type=int)
 def show(session: Session, number: int) -> None:
-    """Show a task. kubectl then works in its namespace."""
+    """Show a task, and switch the current context to its namespace."""
     found = _present(session)
     if not 1 <= number <= len(found["tasks"]):
-        raise CommandError(f"there are the tasks 1 to {len(found['tasks'])}")
+        raise CommandError(f"the task number must be from 1 to {len(found['tasks'])}")
     name = list(found["tasks"])[number - 1]
     Learner(session).work_in(f"learn-{name}")
     _note(at=session.now(), show=name)
@@ -157,8 +159,8 @@ def show(session: Session, number: int) -> None:
 
 
 def finish(session: Session) -> None:
-    """End the exam: the points, what is missing, and what you did."""
-    click.echo("Looking at your work, and removing the scenes …", err=True)
+    """End the exam, and show your score, unmet goals and activity."""
+    click.echo("Grading your work and cleaning up …", err=True)
     try:
         _grade(session, click.echo)
     except httpx.TransportError as error:
@@ -170,7 +172,7 @@ command("end", "", exam_command)(finish)
 
 
 def _grade(session: Session, tell: Callable[[str], None]) -> None:
-    """Tells the report, then removes the scenes. The learner and the clock may both come: the second one waits."""
+    """Grades the exam, outputs the report and cleans up. A lock serializes the learner's call and the timer's."""
     found, result = _present(session), exam_directory() / "report"
     with (exam_directory() / "exam.json").open() as file:
         fcntl.flock(file, fcntl.LOCK_EX)
@@ -189,7 +191,7 @@ def _grade(session: Session, tell: Callable[[str], None]) -> None:
 
 @command("keep-log", "", exam_command)
 async def keep_log(session: Session) -> None:
-    """(The exam starts this itself.) Note requests and changes, and end the exam when its time is over."""
+    """Internal: log requests and changes, and end the exam when time is up."""
     client = ExecAuthClient(session.config, "skiffctl-learn")
     informers = InformerFactory(client, session.clock)
     for resource in (await session.catalog()).types:
@@ -206,7 +208,7 @@ async def keep_log(session: Session) -> None:
     own, last = response["status"]["userInfo"]["username"], 0
     # The standard input is the log, which is removed with its exam. The next exam may have begun since.
     while os.fstat(0).st_nlink and (left := _present(session)["end"] - session.now()) > 0:
-        with contextlib.suppress(StatusError, httpx.TransportError):  # not every cluster tells them, nor to everybody
+        with contextlib.suppress(StatusError, httpx.TransportError):  # the endpoint may be missing or forbidden
             response = await client.get("/debug/traffic", {"after": str(last)})
             last, late = response["number"], session.now() - response["time"]
             for _, at, user, program, verb, about, status, _ in response["notes"]:
@@ -218,7 +220,7 @@ async def keep_log(session: Session) -> None:
 
 
 def _note_change(session: Session, resource: Resource, synced: asyncio.Event, old: Obj | None, new: Obj | None) -> None:
-    """Notes what the learner makes or changes for the tasks. The requests tell what was deleted."""
+    """Logs an object that the learner created or changed. Deletions are taken from the request log."""
     if new is None or not synced.is_set() or "deletionTimestamp" in new["metadata"]:
         return
     place, who = new["metadata"].get("namespace", "learn-"), writer(new, old)[0]

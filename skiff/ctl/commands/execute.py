@@ -49,7 +49,7 @@ async def exec_command(session: Session, words: tuple[str, ...], container: str,
 @click.argument("word", shell_complete=names("pods"), metavar="POD | TYPE/NAME")
 @click.option("--pod-running-timeout", default="1m", hidden=True)
 async def attach_command(session: Session, word: str, container: str, **given: Any) -> int:
-    """Attach to the process of a container."""
+    """Attach to a running container."""
     pod = await pod_named(session, word)
     return await _attached(session, pod, container_named(pod, container, given["quiet"]), given)
 
@@ -57,7 +57,7 @@ async def attach_command(session: Session, word: str, container: str, **given: A
 async def wait_and_attach(
     session: Session, target: ObjectTarget, name: str, given: Obj, limit: float | None = None
 ) -> None:
-    """Waits for a container, prints what it writes from its beginning on, and passes standard input to it."""
+    """Waits for a container to start, prints its output so far, and attaches to it."""
     pod: Obj | None = {}
     state: Obj = {}
     async with asyncio.timeout(limit):
@@ -76,7 +76,7 @@ async def wait_and_attach(
     if pod and "running" in state:
         try:
             await _attached(session, pod, name, given)
-        except StatusError:  # it has ended meanwhile
+        except StatusError:  # it has exited meanwhile
             click.echo((await log())[len(before) :], nl=False)
 
 

@@ -18,8 +18,8 @@ _WIDTH = 80
 
 @command("explain")
 @click.argument("what", metavar="TYPE[.FIELD…]")
-@click.option("--recursive", is_flag=True, help="All fields below, names and types only.")
-@click.option("--api-version", default="", help="In this version, e.g. apps/v1.")
+@click.option("--recursive", is_flag=True, help="Show the names and types of all nested fields.")
+@click.option("--api-version", default="", help="API version to describe, such as apps/v1.")
 async def explain_command(session: Session, what: str, recursive: bool, api_version: str) -> None:
     """Describe the fields of a resource.
 
@@ -66,7 +66,7 @@ def explained(schemas: dict[str, Obj], found: Resource, fields: list[str], recur
 
 
 def _wrapped(text: str, indent: str) -> list[str]:
-    """Lines of the text stay apart, and addresses whole."""
+    """Wraps text, preserving line breaks and never splitting URLs."""
     wrap = partial(textwrap.wrap, width=_WIDTH, break_on_hyphens=False, break_long_words=False)
     lines = [wrap(one, initial_indent=indent, subsequent_indent=indent) or [""] for one in text.split("\n")]
     return list(chain.from_iterable(lines)) if text else []
@@ -78,7 +78,7 @@ def _root(schemas: dict[str, Obj], found: Resource) -> Obj:
             named = gvk.get("group") or "", gvk.get("version"), gvk.get("kind")
             if named == (found.group, found.version, found.kind):
                 return schema
-    raise CommandError(f"the server describes no {found.kind} of {found.api_version}")
+    raise CommandError(f"the server has no OpenAPI schema for {found.kind} of {found.api_version}")
 
 
 def _reference(schema: Obj) -> str:

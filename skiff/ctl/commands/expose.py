@@ -15,16 +15,16 @@ from skiff.ctl.targets import fetch_selected
 @command("expose", f"words files {CREATE_OPTIONS}")
 @click.option("--name", default="", help="Name of the service.")
 @click.option("--port", default="", help="Port of the service.")
-@click.option("--target-port", default="", help="Port of the pods, number or name.")
-@click.option("--protocol", default="", help="TCP, UDP or SCTP.")
-@click.option("--type", "kind", default="", help="ClusterIP, NodePort, LoadBalancer or ExternalName.")
-@click.option("--selector", "labels", default="", help="Labels of the pods, in place of the object's own.")
+@click.option("--target-port", default="", help="Name or number of the container port.")
+@click.option("--protocol", default="", help="Protocol: TCP, UDP or SCTP.")
+@click.option("--type", "kind", default="", help="Service type: ClusterIP, NodePort, LoadBalancer or ExternalName.")
+@click.option("--selector", "labels", default="", help="Pod selector. Default: that of the exposed object.")
 @click.option("-l", "--labels", "own_labels", default="", help="Labels of the service.")
-@click.option("--cluster-ip", default="", help="Address of the service; None for a headless one.")
-@click.option("--external-ip", default="", help="Further address.")
-@click.option("--session-affinity", default="", help="None or ClientIP.")
+@click.option("--cluster-ip", default="", help="Cluster IP, or None for a headless service.")
+@click.option("--external-ip", default="", help="Additional external IP for the service.")
+@click.option("--session-affinity", default="", help="Session affinity: None or ClientIP.")
 async def expose_command(session: Session, **given: Any) -> None:
-    """Make a service for an object.
+    """Expose a workload, pod or service as a new service.
 
     \b
     skiffctl expose deploy/hello --port=80 --target-port=8080
@@ -76,7 +76,7 @@ def _ports(obj: dict[str, Any], given: dict[str, Any]) -> list[dict[str, Any]]:
             protocols = dict.fromkeys(one.get("protocol", "TCP") for one in own if one["port"] == number)
             found += [{"port": number, "protocol": protocol} for protocol in protocols] or [{"port": number}]
         if not found:
-            raise CommandError(f"--port {given['port']!r} is no port")
+            raise CommandError(f"--port {given['port']!r} is not a valid port")
     if not found and given["cluster_ip"] != "None":
         raise CommandError("couldn't find port via --port flag or introspection")
     for number, port in enumerate(found, 1):

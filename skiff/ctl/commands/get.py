@@ -23,19 +23,19 @@ from skiff.ctl.targets import ObjectTarget, items_of, pages, query, resolve_targ
 
 
 @command("get", "words files selector field-selector everywhere output no-headers ignore-not-found subresource")
-@click.option("-w", "--watch", is_flag=True, help="Go on with changes as they happen.")
-@click.option("--watch-only", is_flag=True, help="Changes only, without what is there now.")
-@click.option("--output-watch-events", is_flag=True, help="Say whether each is ADDED, MODIFIED or DELETED.")
-@click.option("--at", "past", default="", metavar="TIME", help="As it was: -5m, 14:05, a date, or a revision.")
+@click.option("-w", "--watch", is_flag=True, help="Watch for changes after listing.")
+@click.option("--watch-only", is_flag=True, help="Watch for changes without listing first.")
+@click.option("--output-watch-events", is_flag=True, help="Show the watch event type: ADDED, MODIFIED or DELETED.")
+@click.option("--at", "past", default="", metavar="TIME", help="Show a past state: -5m, 14:05, a date or a revision.")
 @click.option("--show-labels", is_flag=True, help="Add a column with the labels.")
 @click.option("-L", "--label-columns", multiple=True, help="Add a column for a label.")
-@click.option("--show-kind", is_flag=True, help="Names with their types.")
-@click.option("--sort-by", default="", help="JSONPath of what to sort by.")
-@click.option("--raw", default="", help="A path of the server's, printed as it comes.")
+@click.option("--show-kind", is_flag=True, help="Prefix each name with its resource type.")
+@click.option("--sort-by", default="", help="Sort by this JSONPath expression.")
+@click.option("--raw", default="", help="Request this API path and print the raw response.")
 @click.option("--chunk-size", type=int, default=500, hidden=True)
 @click.option("--server-print/--no-server-print", default=True, hidden=True)
 async def get_command(session: Session, **given: Any) -> None:
-    """List objects, or show some in a format of your choice.
+    """Display one or more objects.
 
     \b
     skiffctl get pods -A -o wide
@@ -70,7 +70,7 @@ class _Get:
         targets = [one.below(given["subresource"]) for one in targets]
         if given["past"]:
             if given["watch"] or given["watch_only"] or given["subresource"]:
-                raise CommandError("--at shows one past state: leave out --watch and --subresource")
+                raise CommandError("--at cannot be used with --watch or --subresource")
             self.revision = await revision_at(self.session, given["past"])
             from kinds.parts import ages
 
@@ -137,9 +137,9 @@ class _Get:
             click.echo(f"No resources found in {place} namespace." if place else "No resources found", err=True)
 
     async def _fetch(self, target: ObjectTarget) -> list[dict[str, Any]]:
-        """The server's answers; none after an error, which is told."""
+        """Returns the response pages. On an error, reports it and returns none."""
         path, params = target.path, {} if target.name else query(self.given["selector"], self.given["field_selector"])
-        if self.revision and target.name:  # only lists can be of the past
+        if self.revision and target.name:  # only LIST supports an exact revision
             path, params = path.rpartition("/")[0], {"fieldSelector": f"metadata.name={target.name}"}
         if self.given["sort_by"] and self.accept == TABLE:
             params["includeObject"] = "Object"

@@ -1,4 +1,4 @@
-"""`history`: lists the versions of an object that the store still has, and what each has changed."""
+"""`history`: lists the versions of an object that the datastore still has, and what changed in each."""
 
 import json
 from collections.abc import Iterator
@@ -17,7 +17,7 @@ from skiff.ctl.targets import resolve
 
 #: Every write changes these.
 _ALWAYS = frozenset({"metadata.managedFields", "metadata.resourceVersion", "metadata.generation"})
-#: Times of conditions say no more than their status and reason.
+#: Condition timestamps add nothing to their status and reason.
 _TIMES = ("].lastTransitionTime", "].lastUpdateTime", "].lastProbeTime", "].lastHeartbeatTime")
 _SHOWN = 6
 _ENDS = {"ADDED": ["created"], "DELETED": ["deleted"], "": ["(earlier versions are not kept)"]}
@@ -25,20 +25,20 @@ _WIDTH = 60
 
 
 @command("history", "words")
-@click.option("--status", is_flag=True, help="Also what controllers and nodes report of it.")
-@click.option("--limit", type=click.IntRange(1), default=50, show_default=True, help="How many changes.")
+@click.option("--status", is_flag=True, help="Include status changes.")
+@click.option("--limit", type=click.IntRange(1), default=50, show_default=True, help="Maximum versions to list.")
 async def history_command(session: Session, words: tuple[str, ...], status: bool, limit: int) -> None:
-    """List what was done to an object, the latest first: when, by whom, and what changed.
+    """Show an object's change history, newest first: when, by whom, and what changed.
 
     \b
     skiffctl history deploy/hello
-    skiffctl get deploy/hello --at REVISION -o yaml      a version as a whole
+    skiffctl get deploy/hello --at REVISION -o yaml      show one version in full
 
-    The store keeps five to ten minutes; `skiff up --history 1h` keeps more.
+    The datastore keeps five to ten minutes of history; `skiff up --history 1h` keeps more.
     """
     for target in await resolve(session, words):
         if not target.name:
-            raise CommandError("history is about one object: name it like deploy/hello")
+            raise CommandError("history requires an object name, such as deploy/hello")
         rows, time, hidden = [["REVISION", "AGE", "BY", "CHANGE"]], "", 0
         async for kind, new, old in object_history.changes(session, target):
             revision = new["metadata"]["resourceVersion"]
@@ -57,15 +57,16 @@ async def history_command(session: Session, words: tuple[str, ...], status: bool
             if not limit:
                 break
         if len(rows) == 1 and not hidden:
-            raise CommandError(f"the store has no version of {target}")
+            raise CommandError(f"the datastore has no version of {target}")
         show(rows)
         if hidden:
-            click.echo(f"Left out: {hidden} times only the status has changed (--status shows it)")
+            click.echo(f"Status-only changes omitted: {hidden} (use --status to show them)")
 
 
 def writer(new: dict[str, Any], old: dict[str, Any] | None) -> tuple[str, str]:
-    """The field manager who wrote this version, and when. Empty where a write leaves no entry, such as a Binding; the
-    subresource `scale` leaves one without a time.
+    """Returns the field manager that wrote this version, and the time.
+
+    Both are empty if the write left no managedFields entry, as for a Binding. The `scale` subresource leaves no time.
     """
     entries = new["metadata"].get("managedFields") or ()
     known = {_signature(one) for one in (old or {}).get("metadata", {}).get("managedFields") or ()}
@@ -116,7 +117,10 @@ def changes(old: Any, new: Any, path: str = "") -> Iterator[str]:
 
 
 def _key(*lists: list[Any]) -> str:
-    """The field that tells the items of each list apart. Mounts of one volume have the same name, for example."""
+    """Returns the field that is unique among each list's items, or "".
+
+    For example, mounts of one volume share a name.
+    """
     for key in ("name", "type"):  # containers, conditions
         names = [{str(one[key]) for one in items if isinstance(one, dict) and key in one} for items in lists]
         if list(map(len, names)) == list(map(len, lists)):

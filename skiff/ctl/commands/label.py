@@ -12,7 +12,7 @@ from skiff.ctl.printing.formats import report
 from skiff.ctl.session import Session
 from skiff.ctl.targets import ObjectTarget, fetch_selected, patch_object
 
-#: Each rollout has its own, so nobody has to allow that it changes.
+#: Changes with every rollout, so it does not need --overwrite.
 CAUSE = "kubernetes.io/change-cause"
 _FIELDS = {"label": "labels", "annotate": "annotations"}
 
@@ -41,13 +41,14 @@ def split(words: tuple[str, ...]) -> tuple[list[str], dict[str, str | None]]:
 def _declare(name: str, summary: str) -> Command:
     @command(name, "files selector field-selector everywhere all local output dry-run manager", summary=summary)
     @click.argument("words", nargs=-1, metavar="TYPE NAME… | TYPE/NAME… KEY=VALUE… KEY-…")
-    @click.option("--overwrite", is_flag=True, help="Change what is set already.")
-    @click.option("--list", "list_", is_flag=True, help="Show them.")
-    @click.option("--resource-version", default="", help="Only if this is the version now.")
+    @click.option("--overwrite", is_flag=True, help="Allow existing values to be overwritten.")
+    @click.option("--list", "list_", is_flag=True, help="List the current keys and values.")
+    @click.option("--resource-version", default="", help="Only update if the object has this resourceVersion.")
     async def run(session: Session, **given: Any) -> None:
         words, changes = split(given["words"])
         if not changes and not given["list_"]:
-            raise CommandError(f"at least one {name.replace('ate', 'ation')} update is required")
+            noun = "label" if name == "label" else "annotation"
+            raise CommandError(f"at least one {noun} update is required")
         async for target, obj in fetch_selected(session, {**given, "words": words}):
             with session.failures:
                 await _change(session, name, target, obj, changes, given)
@@ -70,9 +71,12 @@ async def _change(
         elif value is not None and have.get(key, value) != value and not given["overwrite"] and key != CAUSE:
             raise CommandError(f"'{key}' already has a value ({have[key]}), and --overwrite is false")
     new = {key: value for key, value in changes.items() if have.get(key) != value}
-    past = "annotated"
-    if word == "label":
-        past = "not labeled" if not new else "unlabeled" if all(v is None for v in new.values()) else "labeled"
+    if word != "label":
+        past = "annotated"
+    elif not new:
+        past = "not labeled"
+    else:
+        past = "unlabeled" if all(v is None for v in new.values()) else "labeled"
     metadata: dict[str, Any] = {field: new}
     if given["resource_version"]:
         metadata["resourceVersion"] = given["resource_version"]

@@ -26,17 +26,17 @@ from skiff.learn.lesson import LESSONS_DIRECTORY, InvalidLessonError, Lesson, co
 from skiff.testing.cluster import Cluster
 from skiff.testing.host import Host
 
-#: `check` looks again some times, since what the learner has just begun, such as the start of a pod, takes a while.
+#: `check` retries, since the learner's last change, such as starting a pod, may take a moment.
 CHECK_ATTEMPTS, PAUSE_SECONDS = 8, 0.5
 #: What the learner types to get here: in a clone, skiffctl is not on the path.
 SELF = f"{'skiffctl' if shutil.which('skiffctl') else sys.argv[0]} learn"
 PROGRESS = Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state", "skiff", "learn.json")
 WHOLE = click.option(
-    "--whole-cluster", is_flag=True, help="Let a stranger's lesson use all your rights in the cluster."
+    "--whole-cluster", is_flag=True, help="Give a third-party lesson all your permissions in the cluster."
 )
-YES = click.option("--yes", is_flag=True, help="Do not ask before a stranger's lesson runs, or in a strange cluster.")
+YES = click.option("--yes", is_flag=True, help="Skip confirmation for third-party lessons and remote clusters.")
 _FILES = {
-    "exam": CommandEntry("skiff.ctl.commands.exam", "exam", "Solve 17 tasks against the clock.", "Commands"),
+    "exam": CommandEntry("skiff.ctl.commands.exam", "exam", "Take a timed practice exam.", "Commands"),
     "page": CommandEntry("skiff.ctl.commands.learn_page", "page", "Do the lessons in your browser.", "Commands"),
 }
 
@@ -60,12 +60,12 @@ def again(session: Session, *words: str) -> list[str]:
 
 
 class Learner:
-    """What a learner has done, and the present lesson in the session's cluster."""
+    """A learner's saved progress, and the active lesson in the session's cluster."""
 
     def __init__(self, session: Session) -> None:
         self._session = session
         known = json.loads(PROGRESS.read_text()) if PROGRESS.exists() else {}
-        #: `done` has names of lessons, `agreed` what was asked once, `open` the present lesson of each cluster's URL.
+        #: `done`: completed lessons. `agreed`: confirmed prompts. `open`: the active lesson by cluster URL.
         self.notes: dict[str, Any] = {"done": [], "agreed": [], "open": {}, **known}
 
     def keep(self) -> None:
@@ -81,7 +81,7 @@ class Learner:
         return {**document, "current-context": self._session.flags.context or document.get("current-context")}
 
     def work_in(self, namespace: str) -> str:
-        """Changes the namespace in which the learner's commands work. Returns the earlier one."""
+        """Sets the current context's namespace. Returns the previous one."""
         name = self.kubeconfig["current-context"]
         with edit_kubeconfig(self._session.flags, "contexts", name) as document:
             context = KubeconfigCluster.context({**document, "current-context": name})
@@ -95,7 +95,7 @@ class Learner:
 
     def lesson(self) -> Lesson:
         if self.entry is None:
-            raise CommandError(f"no lesson has begun in this cluster: `{SELF} start` begins one")
+            raise CommandError(f"no lesson is active in this cluster; `{SELF} start` starts one")
         return Lesson.read(Path(self.entry["folder"]))
 
     def present(self) -> LessonEnvironment:
@@ -107,13 +107,13 @@ class Learner:
         lesson can still be quit.
         """
         if exam_directory().exists():
-            raise CommandError(f"an exam is running, without lessons and hints: `{SELF} exam`")
+            raise CommandError(f"an exam is running, so lessons and hints are unavailable; see `{SELF} exam`")
         stage = LessonEnvironment(lesson, self.kubeconfig, lesson.is_ours or is_whole)
         if lacking := lesson.lacks(stage.own):
             raise CommandError(f"this lesson needs {lacking}")
         if self.entry:
             self.leave()
-        stage.make_namespace()  # who may not do this could not end the lesson either
+        stage.make_namespace()  # fail early: without this permission, the lesson could not be quit
         before = self.work_in(stage.namespace)
         entry = {"folder": str(lesson.folder), "whole": is_whole, "hints": 0, "before": before}
         self.notes["open"][self._session.config.server] = entry
@@ -121,10 +121,10 @@ class Learner:
         return stage
 
     def leave(self) -> None:
-        """Ends the present lesson, and removes all that belongs to it."""
+        """Ends the active lesson and deletes its objects."""
         try:
             stage = self.present()
-        except InvalidLessonError:  # somebody has removed its folder: the namespace has to go all the same
+        except InvalidLessonError:  # its directory is gone, but the namespace must still be deleted
             directory = Path(self.notes["open"][self._session.config.server]["folder"])
             stage = LessonEnvironment(Lesson(directory, "", "", {}), self.kubeconfig, True)
         click.echo(f"Removing the namespace {stage.namespace} …", err=True)
@@ -153,11 +153,11 @@ class Learner:
 
 @group("learn", "", _FILES)
 def learn_command(session: Session) -> None:
-    """Do exercises in your cluster, which check themselves. Without a command: list them.
+    """Practice Kubernetes with self-checking lessons in your cluster. Without a subcommand, list the lessons.
 
     \b
-    skiffctl learn start           begins the next one
-    skiffctl learn check           says what is right, and what is missing
+    skiffctl learn start           start the next lesson
+    skiffctl learn check           check your work
     """
     learner = Learner(session)
     for title, chapter in course()["chapters"].items():
@@ -169,11 +169,11 @@ def learn_command(session: Session) -> None:
 
 
 @command("start", "", learn_command)
-@click.argument("name", default="", metavar="[NAME|FOLDER]")
+@click.argument("name", default="", metavar="[NAME|DIRECTORY]")
 @WHOLE
 @YES
 def start(session: Session, name: str, whole_cluster: bool, yes: bool) -> None:
-    """Begin a lesson: the next one, one of the list, or that in a folder."""
+    """Start a lesson by name or from a directory. Default: the next one."""
     learner = Learner(session)
     lesson = _read(name or learner.next or names()[0], learner, yes)
     confirm_cluster(session, learner, yes)
@@ -185,7 +185,7 @@ def confirm_cluster(session: Session, learner: Learner, yes: bool) -> None:
     server = session.config.server
     is_own = urlsplit(server).hostname in ("127.0.0.1", "localhost") or learner.kubeconfig["current-context"] == CONTEXT
     if not is_own:
-        _ask(f"Lessons make and remove objects in the cluster {server}, and some mark its nodes.", server, learner, yes)
+        _ask(f"Lessons create and delete objects in {server}, and some modify its nodes.", server, learner, yes)
 
 
 def _open(stage: LessonEnvironment) -> None:
@@ -197,7 +197,7 @@ def _open(stage: LessonEnvironment) -> None:
 
 
 def plain(text: str) -> str:
-    """Markdown for a terminal: lines are as long as it is wide, and code is indented."""
+    """Renders Markdown for a terminal: wraps text to its width and indents code."""
     parts = re.split(r"^```\w*\n(.*?)\n```$", text, flags=re.MULTILINE | re.DOTALL)
     parts[0::2] = [click.wrap_text(part, shutil.get_terminal_size().columns, "", "", True) for part in parts[0::2]]
     parts[1::2] = [re.sub(r"^", "  ", code, flags=re.MULTILINE) for code in parts[1::2]]
@@ -205,22 +205,22 @@ def plain(text: str) -> str:
 
 
 def _read(name: str, learner: Learner, yes: bool) -> Lesson:
-    """Asks before a stranger's lesson runs the first time."""
+    """Loads a lesson. Asks for confirmation before a third-party lesson first runs."""
     if name in names():
         return Lesson.read(LESSONS_DIRECTORY / name)
     if not Path(name).is_dir():
-        raise CommandError(f"there is no lesson {name!r}, and no such folder: `{SELF}` lists the lessons")
+        raise CommandError(f"there is no lesson {name!r}, and no such directory: `{SELF}` lists the lessons")
     lesson = Lesson.read(Path(name).absolute())
-    warning = f"{lesson.folder} is not skiff's own: its check and its commands run on this machine as you.\n"
-    _ask(f"{warning}In the cluster they get a namespace, and rights in it only.", str(lesson.folder), learner, yes)
+    warning = f"{lesson.folder} is a third-party lesson: its check and commands run on this machine as you.\n"
+    _ask(f"{warning}In the cluster they are limited to one namespace.", str(lesson.folder), learner, yes)
     return lesson
 
 
 def _ask(text: str, about: str, learner: Learner, yes: bool) -> None:
-    """Goes on only if the user agrees, and asks once."""
+    """Aborts unless the user confirms. Remembers the confirmation for `subject`."""
     if about not in learner.notes["agreed"]:
         click.echo(text, err=True)
-        if not yes and not click.confirm("Go on?", err=True):
+        if not yes and not click.confirm("Continue?", err=True):
             raise AlreadyReportedError
         learner.notes["agreed"].append(about)
         learner.keep()
@@ -228,17 +228,17 @@ def _ask(text: str, about: str, learner: Learner, yes: bool) -> None:
 
 @command("check", "", learn_command)
 def check(session: Session) -> None:
-    """Say what is right, and what is missing."""
+    """Check your work on the current lesson."""
     reached, missing = Learner(session).check()
     click.echo("\n".join([*(f"✓ {goal}" for goal in reached), *(f"✗ Not yet: {goal}" for goal in missing)]))
     if missing:
         raise AlreadyReportedError
-    click.echo(f"\nDone! A solution with its reason, and the next lesson:\n\n  {SELF} show\n  {SELF} start")
+    click.echo(f"\nDone! See an explained solution, or start the next lesson:\n\n  {SELF} show\n  {SELF} start")
 
 
 @command("hint", "", learn_command)
 def hint(session: Session) -> None:
-    """Say one more step each time."""
+    """Show the next hint."""
     learner = Learner(session)
     if learner.entry:
         learner.entry["hints"] += 1
@@ -251,13 +251,13 @@ def hint(session: Session) -> None:
 
 @command("show", "", learn_command)
 def show(session: Session) -> None:
-    """Show a solution, and why it is one."""
+    """Show a solution with an explanation."""
     click.echo(plain(Learner(session).lesson().parts["Solution"]))
 
 
 @command("reset", "", learn_command)
 def reset(session: Session) -> None:
-    """Begin the present lesson again."""
+    """Restart the current lesson."""
     stage = Learner(session).present()
     stage.close()
     _open(stage)
@@ -265,25 +265,25 @@ def reset(session: Session) -> None:
 
 @command("quit", "", learn_command)
 def leave(session: Session) -> None:
-    """End the present lesson, and remove all that belongs to it."""
+    """Quit the current lesson and delete its objects."""
     Learner(session).leave()
 
 
 @command("new", "", learn_command)
 @click.argument("name")
 def new(session: Session, name: str) -> None:
-    """Make a folder with a small lesson, for you to change."""
+    """Create a directory with a lesson template."""
     shutil.copytree(LESSONS_DIRECTORY / "quiet-shop", name)
     click.echo(f"Change the files in {name}, then:\n\n  {SELF} test {name}")
 
 
 @command("test", "", learn_command)
-@click.argument("name", metavar="FOLDER|NAME")
-@click.option("--here", is_flag=True, help="In your own cluster instead of a test cluster, for real containers.")
+@click.argument("name", metavar="DIRECTORY|NAME")
+@click.option("--here", is_flag=True, help="Use your current cluster, with real containers, not a test cluster.")
 @WHOLE
 @YES
 def test(session: Session, name: str, here: bool, whole_cluster: bool, yes: bool) -> None:
-    """Play a lesson: its check has to refuse the untouched scene, and to accept the solution."""
+    """Test a lesson: its check must fail on the initial state and pass after the solution."""
     learner = Learner(session)
     lesson = _read(name, learner, yes)
     with contextlib.ExitStack() as ends:
@@ -299,7 +299,7 @@ def test(session: Session, name: str, here: bool, whole_cluster: bool, yes: bool
         stage = LessonEnvironment(lesson, kubeconfig, lesson.is_ours or whole_cluster)
         try:
             stage.rehearse(cluster)
-        except BaseException:  # also Ctrl-C: nothing else would remove the scene
+        except BaseException:  # also Ctrl-C: nothing else would clean up
             stage.close()
             raise
-    click.echo("The check refuses the scene, and accepts the solution.")
+    click.echo("The check fails on the initial state and passes with the solution.")

@@ -1,7 +1,7 @@
-"""`learn page`: the dashboard on the learner's own machine, with lessons and a shell, which the cluster cannot offer.
+"""`learn page`: serves the dashboard locally, with lessons and a shell, which the cluster cannot provide.
 
-Its address has a secret, since any page of a browser can ask servers of its machine. Paths under `/learn/` and `/ui/`
-end in this process, all others in the apiserver, with the learner's rights.
+The URL contains a secret, since any web page can send requests to localhost. This process handles `/learn/` and `/ui/`,
+and proxies all other paths to the apiserver with the learner's credentials.
 """
 
 import asyncio
@@ -38,7 +38,7 @@ from skiff.ctl.session import Session
 from skiff.ctl.streams import RESIZE, STDIN, STDOUT, frame, parse
 from skiff.learn.lesson import LESSONS_DIRECTORY, Lesson, course
 
-#: Bytes of keys that wait for a program that does not read. A terminal drops what comes beyond.
+#: Maximum bytes of buffered keyboard input. Like a terminal, the shell drops the excess.
 MAX_UNREAD = 1 << 20
 #: Any port, since an SSH tunnel may use another one.
 _LOOPBACK = re.compile(rb"(127\.0\.0\.1|localhost|\[::1\])(:\d+)?")
@@ -47,7 +47,7 @@ _LOOPBACK = re.compile(rb"(127\.0\.0\.1|localhost|\[::1\])(:\d+)?")
 @command("page", "")
 @YES
 async def page_command(session: Session, yes: bool) -> None:
-    """Do the lessons in your browser, beside a terminal, until Ctrl-C."""
+    """Do the lessons in your browser, with a built-in terminal. Runs until Ctrl-C."""
     confirm_cluster(session, Learner(session), yes)
     secret = f"/{secrets.token_urlsafe(16)}"
     with tempfile.TemporaryDirectory() as directory:
@@ -84,7 +84,7 @@ async def _pass_on(
             return reject(writer, 404, "404 page not found")
         guard.authenticate()
         path = path.removeprefix(secret)
-        # What the browser shows at this address can use the shell: our page, and none of the cluster or its pods.
+        # Any page at this origin can use the shell, so only serve our own, never one from the cluster or its pods.
         if path.startswith("/ui/") or headers.get(b"sec-fetch-mode") == b"navigate":
             answer = page(method, path.removeprefix("/ui"), {})
             head = [*answer.headers, (b"content-length", b"%d" % len(answer.body)), (b"connection", b"close")]
@@ -102,7 +102,7 @@ async def _pass_on(
 
 
 async def _talk(session: Session, browser: ServerConnection) -> None:
-    """Each message has the words of a `learn` command; the answer is what the page shows after it."""
+    """Runs each message as the arguments of a `learn` command, and responds with the new page state."""
     assert browser.request is not None
     if browser.request.path.startswith("/learn/shell"):
         return await _shell(browser)
@@ -130,11 +130,11 @@ def _state(session: Session) -> dict[str, Any]:
 
 
 async def _shell(browser: ServerConnection) -> None:
-    """The learner's own shell, by the protocol of `kubectl exec`."""
+    """Serves the learner's shell over the `kubectl exec` channel protocol."""
     near, far = os.openpty()
     path = os.pathsep.join((os.environ["PATH"], str(Path(sys.executable).parent)))
     env = {**os.environ, "PATH": path, "TERM": "xterm-256color"}
-    # A shell that `nohup` has made deaf to the end of its terminal would run for ever.
+    # Under `nohup`, the shell would ignore SIGHUP and outlive its terminal.
     command = ("env", "--default-signal=HUP", "setsid", "--ctty", os.environ.get("SHELL", "sh"))
     shell = await asyncio.create_subprocess_exec(*command, stdin=far, stdout=far, stderr=far, env=env)
     os.close(far)
@@ -156,7 +156,7 @@ async def _shell(browser: ServerConnection) -> None:
                 termios.tcsetwinsize(near, (size["Height"], size["Width"]))
 
     try:
-        with contextlib.suppress(OSError, ConnectionClosed):  # the end of a terminal is an error; browsers crash
+        with contextlib.suppress(OSError, ConnectionClosed):  # a closed pty raises OSError; browsers may crash
             await first_of(show(), type_in())
     finally:
         # Closing the terminal ends its shell. A SIGHUP from here would be lost on a shell that is still starting.

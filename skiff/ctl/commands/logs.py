@@ -19,22 +19,22 @@ _SELECTED_TAIL = 10
 
 @command("logs", "selector container")
 @click.argument("words", nargs=-1, shell_complete=names("pods"), metavar="POD | TYPE/NAME [CONTAINER]")
-@click.option("-f", "--follow", is_flag=True, help="Go on as more is written.")
-@click.option("-p", "--previous", is_flag=True, help="Of the container before the last restart.")
-@click.option("--all-containers", is_flag=True, help="Of all containers of the pod.")
-@click.option("--all-pods", is_flag=True, help="Of all pods of the workload.")
-@click.option("--prefix", is_flag=True, help="Say before each line where it comes from.")
-@click.option("--timestamps", is_flag=True, help="With the time of each line.")
-@click.option("--tail", type=int, default=None, help="Only the last lines; -1: all.")
-@click.option("--since", default="", help="Only of the last e.g. 5m.")
-@click.option("--since-time", default="", help="Only after this time (RFC 3339).")
-@click.option("--limit-bytes", type=int, default=0, help="No more bytes than these.")
-@click.option("--ignore-errors", is_flag=True, help="Go on when one of them fails.")
-@click.option("--max-log-requests", type=int, default=5, help="How many to follow at once.")
+@click.option("-f", "--follow", is_flag=True, help="Stream the logs.")
+@click.option("-p", "--previous", is_flag=True, help="Print the logs of the previous container instance.")
+@click.option("--all-containers", is_flag=True, help="Print the logs of all containers in the pod.")
+@click.option("--all-pods", is_flag=True, help="Print the logs of all pods of the workload.")
+@click.option("--prefix", is_flag=True, help="Prefix each line with the pod and container name.")
+@click.option("--timestamps", is_flag=True, help="Include a timestamp on each line.")
+@click.option("--tail", type=int, default=None, help="Number of recent lines to show; -1 for all.")
+@click.option("--since", default="", help="Only show logs newer than a duration, such as 5m.")
+@click.option("--since-time", default="", help="Only show logs after this time (RFC 3339).")
+@click.option("--limit-bytes", type=int, default=0, help="Maximum bytes of logs to return.")
+@click.option("--ignore-errors", is_flag=True, help="Continue if a container's logs cannot be read.")
+@click.option("--max-log-requests", type=int, default=5, help="Maximum number of logs to follow concurrently.")
 @click.option("--pod-running-timeout", default="20s", hidden=True)
 @click.option("--insecure-skip-tls-verify-backend", is_flag=True, hidden=True)
 async def logs_command(session: Session, **given: Any) -> None:
-    """Print the output of containers.
+    """Print container logs.
 
     \b
     skiffctl logs deploy/hello -f --tail=20

@@ -25,16 +25,16 @@ from skiff.ctl.targets import list_if_allowed, list_objects, resolve
 
 _TIMEOUT_SECONDS, _MAX_BODY = 10.0, 1 << 20
 _HEADERS = "location", "content-type", "cache-control", "access-control-allow-origin"
-migrate_command = CommandGroup("migrate", help="Print objects of a newer API that do what those of an older one do.")
+migrate_command = CommandGroup("migrate", help="Convert objects to a newer API.")
 
 
 @command("ingress ingresses ing", "files everywhere", migrate_command)
 @click.argument("name", default="")
 @click.option("--class", "gateway_class", default="skiff", help="GatewayClass of the Gateway.")
 @click.option("--gateway", default="ingresses", help="Name of the Gateway.")
-@click.option("--check", is_flag=True, help="Send the same requests to both, and print what differs.")
+@click.option("--check", is_flag=True, help="Compare the responses of the Ingresses and the Gateway.")
 async def ingress(session: Session, name: str, gateway_class: str, gateway: str, check: bool, **given: Any) -> int:
-    """Print the Gateway and HTTPRoutes that answer as Ingresses do."""
+    """Convert Ingresses to a Gateway and HTTPRoutes, and print the manifests."""
     here = (session.flags.namespace or "default") if given["filename"] else session.namespace
     if given["filename"]:
         loaded = load(given["filename"], given["recursive"], given["kustomize"])
@@ -57,7 +57,7 @@ async def ingress(session: Session, name: str, gateway_class: str, gateway: str,
 
 
 def _valid(source: str, obj: Obj, namespace: str) -> Obj:
-    """The object with a namespace. Raises CommandError if a server would refuse it."""
+    """Returns the decoded object with its namespace defaulted. Raises CommandError if the apiserver would reject it."""
     group, _, version = obj["apiVersion"].rpartition("/")
     info, type_ = find_kind(group, version, obj["kind"]), type_of(group, version, obj["kind"])
     if info is None or type_ is None:
@@ -77,7 +77,8 @@ def _valid(source: str, obj: Obj, namespace: str) -> Obj:
 async def compare(ingresses: list[Obj], gateway: Obj) -> int:
     """Prints where the Gateway's responses differ from the Ingresses'. Returns 1 if any differ, otherwise 0."""
     new, different = ((gateway.get("status") or {}).get("addresses") or [{}])[0].get("value"), 0
-    # Only answers count. Each host needs a connection of its own, or else a Gateway answers that it is misdirected.
+    # Certificates are not compared. Each host needs its own connection, or the Gateway responds with 421 Misdirected
+    # Request.
     limits = httpx.Limits(max_keepalive_connections=0)
     async with httpx.AsyncClient(verify=False, trust_env=False, timeout=_TIMEOUT_SECONDS, limits=limits) as client:
         for one in ingresses:
@@ -93,7 +94,7 @@ async def compare(ingresses: list[Obj], gateway: Obj) -> int:
                 different += before != after
                 for what in [what for what in before if before[what] != after[what]]:
                     click.echo(f"{'{}://{}{}'.format(*request)}: {what} {before[what]!r}, then {after[what]!r}")
-    click.echo(f"{different or 'no'} answers differ")
+    click.echo(f"{different or 'no'} responses differ")
     return int(different > 0)
 
 

@@ -24,7 +24,7 @@ async def _nodes(session: Session, names: Sequence[str], selector: str, every: b
         raise CommandError("USAGE: name at least one node, or use --selector, but not both")
     targets = parse(names, await session.catalog(), "", "nodes") if names else [await of_type(session, "nodes")]
     if others := [one for one in targets if one.type.group_resource != "nodes"]:
-        raise CommandError(f"{others[0]} is no node")
+        raise CommandError(f"{others[0]} is not a node")
     return [node for target in targets for node in await list_objects(session, target, selector)]
 
 
@@ -47,19 +47,19 @@ def _declare(name: str, summary: str) -> Command:
     return run
 
 
-cordon_command = _declare("cordon", "Mark a node so that it gets no new pods.")
-uncordon_command = _declare("uncordon", "Let a node get new pods again.")
+cordon_command = _declare("cordon", "Mark a node as unschedulable.")
+uncordon_command = _declare("uncordon", "Mark a node as schedulable.")
 
 
 @command("drain", "selector timeout grace-period dry-run")
 @click.argument("names", nargs=-1, metavar="NODE…")
-@click.option("--ignore-daemonsets", is_flag=True, help="Leave the pods of daemon sets alone.")
-@click.option("--delete-emptydir-data", is_flag=True, help="Pods with emptyDir volumes may go.")
-@click.option("--force", is_flag=True, help="Pods that nothing will make again may go.")
-@click.option("--disable-eviction", is_flag=True, help="Delete instead of evict: disruption budgets do not count.")
-@click.option("--pod-selector", default="", help="Only these pods.")
+@click.option("--ignore-daemonsets", is_flag=True, help="Ignore DaemonSet-managed pods.")
+@click.option("--delete-emptydir-data", is_flag=True, help="Also evict pods with emptyDir volumes, deleting that data.")
+@click.option("--force", is_flag=True, help="Also evict pods that have no controller.")
+@click.option("--disable-eviction", is_flag=True, help="Delete pods directly, bypassing PodDisruptionBudgets.")
+@click.option("--pod-selector", default="", help="Only evict pods that match this label selector.")
 async def drain_command(session: Session, names: tuple[str, ...], selector: str, dry_run: str, **given: Any) -> None:
-    """Move all pods off a node."""
+    """Cordon a node and evict its pods."""
     nodes = await _nodes(session, names, selector)
     for node in nodes:  # all of them first, or pods would move from one to the next
         await _mark(session, node, True, dry_run)
@@ -69,7 +69,10 @@ async def drain_command(session: Session, names: tuple[str, ...], selector: str,
 
 
 async def _drain(session: Session, name: str, given: dict[str, Any], dry_run: str) -> None:
-    """Raises CommandError; what is wrong with single pods is told only, since others can leave."""
+    """Evicts a node's pods.
+
+    Reports per-pod errors and continues. Raises CommandError if the drain is blocked or times out.
+    """
     pods = await list_objects(session, await of_type(session, "pods"), given["pod_selector"], f"spec.nodeName={name}")
     leaving, ignored, problems = filter_pods_for_drain(pods, given)
     if problems:
@@ -151,10 +154,10 @@ async def _remove(session: Session, pod: dict[str, Any], given: dict[str, Any], 
 
 @command("taint", "selector output dry-run manager")
 @click.argument("words", nargs=-1, metavar="nodes NAME… KEY=VALUE:EFFECT… KEY[:EFFECT]-…")
-@click.option("--overwrite", is_flag=True, help="Change what is set already.")
-@click.option("--all", "all_", is_flag=True, help="All nodes.")
+@click.option("--overwrite", is_flag=True, help="Allow existing taints to be overwritten.")
+@click.option("--all", "all_", is_flag=True, help="Select all nodes.")
 async def taint_command(session: Session, words: tuple[str, ...], overwrite: bool, all_: bool, **given: Any) -> None:
-    """Set or remove taints of nodes."""
+    """Add or remove node taints."""
     if not words or words[0] not in ("node", "nodes", "no"):
         raise CommandError("only nodes have taints: write 'taint nodes NAME KEY=VALUE:EFFECT'")
     changes = [word for word in words[1:] if "=" in word or ":" in word or word.endswith("-")]
@@ -163,7 +166,7 @@ async def taint_command(session: Session, words: tuple[str, ...], overwrite: boo
     for node in await _nodes(session, [word for word in words[1:] if word not in changes], given["selector"], all_):
         with session.failures:
             target = await at(session, node)
-            node = await session.client.get(target.path)  # in a long list, some have changed by their turn
+            node = await session.client.get(target.path)  # it may have changed since the list
             taints, what = apply_taint_changes(node, changes, overwrite)
             version = {"resourceVersion": node["metadata"]["resourceVersion"]}
             patch = {"metadata": version, "spec": {"taints": taints or None}}

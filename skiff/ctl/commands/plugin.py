@@ -1,4 +1,4 @@
-"""`plugin list`: the programs `skiffctl-NAME` and `kubectl-NAME` in $PATH, which run as `skiffctl NAME`."""
+"""`plugin list`: lists the `skiffctl-NAME` and `kubectl-NAME` executables in $PATH, which run as `skiffctl NAME`."""
 
 import os
 from pathlib import Path
@@ -14,9 +14,9 @@ plugin_command = CommandGroup("plugin", help="List the plugins in $PATH.")
 
 
 @command("list", "", plugin_command)
-@click.option("--name-only", is_flag=True, help="Without their folders.")
+@click.option("--name-only", is_flag=True, help="Print names instead of full paths.")
 def list_command(session: Session, name_only: bool) -> None:
-    """List the plugins in $PATH, and say which of them cannot run."""
+    """List the plugins in $PATH, and warn about those that cannot run."""
     from skiff.ctl.__main__ import COMMANDS, PLUGINS
 
     directories = [

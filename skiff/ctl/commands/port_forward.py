@@ -31,9 +31,9 @@ from skiff.ctl.targets import of_type, resolve, versions
 @command("port-forward")
 @click.argument("word", shell_complete=names("pods"), metavar="POD | TYPE/NAME")
 @click.argument("ports", nargs=-1, required=True, metavar="[LOCAL:]REMOTE…")
-@click.option("--address", default="localhost", help="Where to listen: addresses, comma-separated.")
+@click.option("--address", default="localhost", help="Addresses to listen on, comma-separated.")
 async def port_forward_command(session: Session, word: str, ports: tuple[str, ...], address: str) -> None:
-    """Lead local ports to a pod, or to one of a service or workload, until you press ^C or the pod is gone.
+    """Forward local ports to a pod, or to a pod of a service or workload, until Ctrl-C or the pod is deleted.
 
     \b
     skiffctl port-forward svc/hello 8080:80
@@ -54,7 +54,7 @@ async def port_forward_command(session: Session, word: str, ports: tuple[str, ..
             for host, number in (one.getsockname()[:2] for one in server.sockets):
                 click.echo(f"Forwarding from {f'[{host}]' if ':' in host else host}:{number} -> {port}")
         followed = await of_type(session, "pods", session.namespace, pod["metadata"]["name"])
-        with contextlib.suppress(StatusError):  # not all who may forward may list pods
+        with contextlib.suppress(StatusError):  # the user may lack permission to list pods
             async for seen in versions(session, followed):
                 if seen is None or seen["metadata"]["uid"] != pod["metadata"]["uid"]:
                     raise CommandError("lost connection to pod")
@@ -85,23 +85,23 @@ async def _handle(
     except (CommandError, KubeConfigError, StatusError, OSError) as error:  # other connections go on
         click.echo(f"error: {error}", err=True)
     finally:
-        reset(writer)  # unless it was closed above: the client must not take a part for the whole
+        reset(writer)  # unless closed above, so that the client notices the truncation
 
 
-#: Any page of a browser can ask servers of its machine, so these commands are out of reach.
+#: Any web page can send requests to localhost, so exec and attach are blocked.
 _REJECTED = re.compile("/pods/.*/(exec|attach)")
 
 
 @command("proxy")
-@click.option("-p", "--port", type=click.IntRange(0, 65535), default=8001, help="Where to listen; 0: any free port.")
-@click.option("--address", default="127.0.0.1", help="Where to listen.")
+@click.option("-p", "--port", type=click.IntRange(0, 65535), default=8001, help="Local port; 0 picks a free one.")
+@click.option("--address", default="127.0.0.1", help="Address to listen on.")
 @click.option(
     "--accept-hosts",
     default=r"^localhost$,^127\.0\.0\.1$,^\[::1\]$",
-    help="Names under which clients may ask: regular expressions, comma-separated.",
+    help="Regular expressions for the accepted Host headers, comma-separated.",
 )
 async def proxy_command(session: Session, port: int, address: str, accept_hosts: str) -> None:
-    """Lead a local port to the API server, with your rights, until you press ^C.
+    """Run a local proxy to the API server with your credentials, until Ctrl-C.
 
     \b
     skiffctl proxy & curl localhost:8001/api/v1/nodes

@@ -33,7 +33,7 @@ from skiff.ctl.targets import (
 from skiff.ctl.three_way_merge import LAST_APPLIED
 
 _REVISION = "deployment.kubernetes.io/revision"
-#: How the annotations begin that a rollback leaves as they are.
+#: Prefixes of the annotations that a rollback preserves.
 _KEPT = ("deployment.kubernetes.io/", LAST_APPLIED)
 _HASH = "pod-template-hash"
 _RESTARTED = "kubectl.kubernetes.io/restartedAt"
@@ -43,8 +43,8 @@ rollout_command = CommandGroup(
 
 
 @command("status", "words files selector timeout", rollout_command)
-@click.option("-w", "--watch/--no-watch", default=True, help="Wait until it is done.")
-@click.option("--revision", type=int, default=0, help="Stop when another revision begins.")
+@click.option("-w", "--watch/--no-watch", default=True, help="Watch until the rollout is complete.")
+@click.option("--revision", type=int, default=0, help="Fail if this is not the current revision.")
 async def status(session: Session, **given: Any) -> None:
     """Show the progress of a rollout until it is done."""
     async with asyncio.timeout(seconds(given["timeout"]) or None):
@@ -195,9 +195,9 @@ async def history(session: Session, **given: Any) -> None:
 
 
 @command("undo", "words files selector output dry-run", rollout_command)
-@click.option("--to-revision", type=int, default=0, help="Which revision; 0: the last one before this.")
+@click.option("--to-revision", type=int, default=0, help="Revision to roll back to; 0 means the previous one.")
 async def undo(session: Session, **given: Any) -> None:
-    """Go back to an earlier revision."""
+    """Roll back to a previous revision."""
     async for target, obj in fetch_selected(session, given | {"list_": True}):
         with session.failures:
             found = await revisions(session, target, obj)
@@ -240,12 +240,15 @@ def _change(name: str, target: ObjectTarget, obj: dict[str, Any], now: float) ->
         annotations = {_RESTARTED: timestamps.format(now)}
         return {"spec": {"template": {"metadata": {"annotations": annotations}}}}, "restarted"
     if obj["kind"] != "Deployment":
-        raise CommandError(f"{target} {name.removesuffix('e')}ing is not supported")
+        action = "pausing" if name == "pause" else "resuming"
+        raise CommandError(f"{target} {action} is not supported")
     if is_paused == (name == "pause"):
         raise CommandError(f"{target} is {'already' if is_paused else 'not'} paused")
-    return {"spec": {"paused": name == "pause" or None}}, f"{name}d"
+    if name == "pause":
+        return {"spec": {"paused": True}}, "paused"
+    return {"spec": {"paused": None}}, "resumed"
 
 
-_declare("restart", "Replace all pods, one after the other.")
-_declare("pause", "Let changes of a deployment wait.")
-_declare("resume", "Let changes of a deployment happen again.")
+_declare("restart", "Restart a workload's pods with a new rollout.")
+_declare("pause", "Pause a deployment's rollouts.")
+_declare("resume", "Resume a paused deployment.")

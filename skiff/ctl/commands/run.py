@@ -20,30 +20,30 @@ from skiff.ctl.manifests import documents
 from skiff.ctl.options import CREATE_OPTIONS, command, names
 from skiff.ctl.session import Session, seconds
 from skiff.ctl.targets import ObjectTarget, of_type, parse, versions
-from skiff.ctl.targets import wait_for_deletion as gone
+from skiff.ctl.targets import wait_for_deletion
 
 
 @command("run", f"streams {CREATE_OPTIONS}")
 @click.argument("name")
 @click.argument("words", nargs=-1, metavar="[-- ARGUMENT…]")
 @click.option("--image", required=True, help="Image to run.")
-@click.option("--command", "as_command", is_flag=True, help="The words replace the image's command.")
-@click.option("--env", multiple=True, help="NAME=VALUE.")
+@click.option("--command", "as_command", is_flag=True, help="Use the arguments as the command instead of args.")
+@click.option("--env", multiple=True, help="Environment variable, as NAME=VALUE; may be repeated.")
 @click.option("-l", "--labels", default="", help="Labels of the pod.")
-@click.option("--annotations", multiple=True, help="KEY=VALUE.")
+@click.option("--annotations", multiple=True, help="Pod annotation, as KEY=VALUE; may be repeated.")
 @click.option("--port", default="", help="Port the container listens on.")
-@click.option("--expose", is_flag=True, help="Make a service too.")
+@click.option("--expose", is_flag=True, help="Also create a service for the pod.")
 @click.option(
     "--restart",
     type=click.Choice(["Always", "OnFailure", "Never"]),
-    help="When containers start again; OnFailure with -i, or else Always.",
+    help="Restart policy. Default: Always, or OnFailure with -i.",
 )
-@click.option("--image-pull-policy", default="", help="Always, IfNotPresent or Never.")
-@click.option("--privileged", is_flag=True, help="Run privileged.")
-@click.option("--overrides", default="", help="JSON that changes the pod.")
-@click.option("--attach/--no-attach", default=None, help="Show the output.")
-@click.option("--rm", is_flag=True, help="Delete the pod at the end.")
-@click.option("--pod-running-timeout", default="1m", help="How long to wait until it runs.")
+@click.option("--image-pull-policy", default="", help="Image pull policy: Always, IfNotPresent or Never.")
+@click.option("--privileged", is_flag=True, help="Run the container in privileged mode.")
+@click.option("--overrides", default="", help="JSON merge patch to apply to the generated pod.")
+@click.option("--attach/--no-attach", default=None, help="Attach to the container once it runs. Implied by -i and -t.")
+@click.option("--rm", is_flag=True, help="Delete the pod after it exits.")
+@click.option("--pod-running-timeout", default="1m", help="How long to wait for the pod to start.")
 async def run_command(session: Session, **given: Any) -> int:
     """Run an image in a pod.
 
@@ -54,7 +54,7 @@ async def run_command(session: Session, **given: Any) -> int:
     if given["rm"] and not attach:
         raise CommandError("--rm should only be used for attached containers")
     if given["expose"] and attach:
-        raise CommandError("--expose does not go with attached containers: use skiffctl expose pod/NAME")
+        raise CommandError("--expose cannot be used with attached containers: use skiffctl expose pod/NAME")
     given["restart"] = given["restart"] or ("OnFailure" if given["stdin"] else "Always")
     pod = pod_of(given)
     if given["dry_run"] != "none" or not attach:
@@ -69,7 +69,7 @@ async def run_command(session: Session, **given: Any) -> int:
     finally:
         if given["rm"]:
             await session.client.delete(target.path)
-            await gone(session, target, response["metadata"]["uid"])
+            await wait_for_deletion(session, target, response["metadata"]["uid"])
             if not given["quiet"]:
                 click.echo(f'pod "{given["name"]}" deleted from {target.namespace} namespace')
 
@@ -107,7 +107,7 @@ def pod_of(given: Obj) -> Obj:
 
 
 async def _attend(session: Session, target: ObjectTarget, given: Obj) -> int:
-    """The pod's exit code; 0 if it continues to run."""
+    """Attaches to the pod and returns its exit code; 0 if it keeps running."""
     from skiff.ctl.commands.execute import wait_and_attach  # few pods need it, and it takes a while to import
 
     await wait_and_attach(session, target, given["name"], given, seconds(given["pod_running_timeout"]))
@@ -138,18 +138,18 @@ _PROFILES: dict[str, tuple[list[str], Obj]] = {
 
 @command("debug", "container streams")
 @click.argument("words", nargs=-1, shell_complete=names("pods"), metavar="POD | node/NAME [-- COMMAND…]")
-@click.option("--image", default="", help="Image with the tools.")
-@click.option("--target", default="", help="Container whose processes to see.")
-@click.option("--profile", type=click.Choice(list(_PROFILES)), default="general", help="What the container may do.")
-@click.option("--copy-to", default="", help="Leave the pod alone, and work in a copy with this name.")
-@click.option("--set-image", multiple=True, help="Other images in the copy: CONTAINER=IMAGE, or *=IMAGE for all.")
-@click.option("--share-processes/--no-share-processes", default=None, help="Containers of the copy see each other.")
-@click.option("--same-node", is_flag=True, help="The copy runs on the same node.")
-@click.option("--env", multiple=True, help="NAME=VALUE.")
-@click.option("--image-pull-policy", default="", help="Always, IfNotPresent or Never.")
-@click.option("--attach/--no-attach", default=None, help="Show the output; with -i, this is the default.")
+@click.option("--image", default="", help="Image for the debug container.")
+@click.option("--target", default="", help="Container whose process namespace the debug container joins.")
+@click.option("--profile", type=click.Choice(list(_PROFILES)), default="general", help="Security profile to apply.")
+@click.option("--copy-to", default="", help="Create a copy of the pod with this name, and debug that.")
+@click.option("--set-image", multiple=True, help="With --copy-to, set images: CONTAINER=IMAGE, or *=IMAGE for all.")
+@click.option("--share-processes/--no-share-processes", default=None, help="Share the process namespace in the copy.")
+@click.option("--same-node", is_flag=True, help="With --copy-to, run the copy on the same node.")
+@click.option("--env", multiple=True, help="Environment variable, as NAME=VALUE; may be repeated.")
+@click.option("--image-pull-policy", default="", help="Image pull policy: Always, IfNotPresent or Never.")
+@click.option("--attach/--no-attach", default=None, help="Attach to the container once it runs. Implied by -i.")
 async def debug_command(session: Session, words: tuple[str, ...], **given: Any) -> None:
-    """Look into a pod or a node with the tools of another image.
+    """Debug a pod or node with an ephemeral container, a copy of the pod, or a pod on the node.
 
     \b
     skiffctl debug -it hello-1 --image=skiff.local/toolbox --target=web
@@ -182,7 +182,7 @@ async def debug_command(session: Session, words: tuple[str, ...], **given: Any) 
 
 
 def _name(obj: Obj, given: Obj) -> str:
-    """The container's; none if the only difference of a copy are its images."""
+    """Returns the debug container's name, or "" for a copy that only changes images."""
     if given["container"] or obj["kind"] == "Node":
         return given["container"] or "debugger"
     if not given["image"]:
@@ -196,7 +196,7 @@ def _name(obj: Obj, given: Obj) -> str:
 
 
 def _granted(container: Obj, profile: str) -> Obj:
-    """The container with the rights of a profile; some take away what it had."""
+    """Returns the container with a profile's securityContext. `baseline` and `restricted` replace the existing one."""
     more, fields = _PROFILES[profile]
     context = fields if profile in ("baseline", "restricted") else (container.get("securityContext") or {}) | fields
     if more:

@@ -14,10 +14,10 @@ from skiff.ctl.targets import ObjectTarget, fetch_selected, patch_object, select
 
 
 @command("scale", "words files selector all output dry-run")
-@click.option("--replicas", type=click.IntRange(min=0), required=True, help="How many there are to be.")
-@click.option("--current-replicas", type=int, default=-1, help="Only if there are so many now.")
-@click.option("--resource-version", default="", help="Only if this is the version now.")
-@click.option("--timeout", default="0s", help="Wait so long until there are as many.")
+@click.option("--replicas", type=click.IntRange(min=0), required=True, help="Desired number of replicas.")
+@click.option("--current-replicas", type=int, default=-1, help="Only scale if this is the current replica count.")
+@click.option("--resource-version", default="", help="Only scale if the object has this resourceVersion.")
+@click.option("--timeout", default="0s", help="How long to wait for the new replica count; 0s does not wait.")
 async def scale_command(session: Session, **given: Any) -> None:
     """Set the number of replicas.
 
@@ -32,10 +32,10 @@ async def scale_command(session: Session, **given: Any) -> None:
 async def _scale(session: Session, target: ObjectTarget, given: dict[str, Any]) -> dict[str, Any]:
     obj = target.seen or await session.client.get(target.path)
     if target.type.subresources and "scale" not in target.type.subresources:
-        raise CommandError(f"cannot scale {target}: {target.type.group_resource} has no scale")
+        raise CommandError(f"cannot scale {target}: {target.type.group_resource} has no scale subresource")
     scale = target.below("scale")
 
-    async def replicas(part: str) -> int:  # custom kinds have them in fields of their choice
+    async def replicas(part: str) -> int:  # custom resources choose their own replica fields
         return int(((await session.client.get(scale.path)).get(part) or {}).get("replicas", 0))
 
     if given["current_replicas"] >= 0 and (now := await replicas("spec")) != given["current_replicas"]:
@@ -53,14 +53,14 @@ async def _scale(session: Session, target: ObjectTarget, given: dict[str, Any]) 
 
 
 @command("autoscale", f"words files {CREATE_OPTIONS}")
-@click.option("--min", "fewest", type=int, default=-1, help="The fewest pods; 1 by default.")
-@click.option("--max", "most", type=click.IntRange(1), required=True, help="The most pods.")
-@click.option("--cpu", default="", help="What each pod is to use: 80% of its request, or an amount such as 500m.")
-@click.option("--cpu-percent", type=int, default=-1, help="The same as --cpu with a percentage.")
-@click.option("--memory", default="", help="Like --cpu: 80%, or an amount such as 200Mi.")
-@click.option("--name", default="", help="Name of the autoscaler; that of the workload by default.")
+@click.option("--min", "min_replicas", type=int, default=-1, help="Minimum number of replicas. Default: 1.")
+@click.option("--max", "max_replicas", type=click.IntRange(1), required=True, help="Maximum number of replicas.")
+@click.option("--cpu", default="", help="Target CPU per pod: a percentage of its request (80%) or an amount (500m).")
+@click.option("--cpu-percent", type=int, default=-1, help="Target CPU utilization in percent; same as --cpu=N%.")
+@click.option("--memory", default="", help="Target memory per pod: a percentage (80%) or an amount (200Mi).")
+@click.option("--name", default="", help="Name of the autoscaler. Default: the workload's name.")
 async def autoscale_command(session: Session, **given: Any) -> None:
-    """Make an autoscaler for a workload.
+    """Create a HorizontalPodAutoscaler (HPA) for a workload.
 
     \b
     skiffctl autoscale deploy/hello --max=5 --cpu=50%
@@ -75,10 +75,10 @@ def autoscaler_for(workload: dict[str, Any], given: dict[str, Any]) -> dict[str,
     name = workload["metadata"]["name"]
     spec: dict[str, Any] = {
         "scaleTargetRef": {"apiVersion": workload["apiVersion"], "kind": workload["kind"], "name": name},
-        "maxReplicas": given["most"],
+        "maxReplicas": given["max_replicas"],
     }
-    if given["fewest"] >= 0:
-        spec["minReplicas"] = given["fewest"]
+    if given["min_replicas"] >= 0:
+        spec["minReplicas"] = given["min_replicas"]
     amounts = (("cpu", given["cpu"], "m"), ("memory", given["memory"], "Mi"))
     if metrics := [_metric(resource, amount, unit) for resource, amount, unit in amounts if amount]:
         spec["metrics"] = metrics
@@ -87,7 +87,7 @@ def autoscaler_for(workload: dict[str, Any], given: dict[str, Any]) -> dict[str,
 
 
 def _metric(resource: str, wish: str, unit: str) -> dict[str, Any]:
-    """`unit` is that of a plain number."""
+    """Returns an HPA resource metric for a percentage or a quantity. `unit` is appended to a plain number."""
     share = wish.removesuffix("%")
     if share != wish and share.isdigit():
         target: dict[str, Any] = {"type": "Utilization", "averageUtilization": int(share)}

@@ -20,15 +20,18 @@ from skiff.ctl.printing.formats import report
 from skiff.ctl.session import Session
 from skiff.ctl.targets import fetch_selected, patch_object
 
-set_command = CommandGroup("set", help="Set fields that often change.")
+set_command = CommandGroup("set", help="Set images, environment variables, resources and other fields.")
 _PLACES = {"Pod": ("spec",), "CronJob": ("spec", "jobTemplate", "spec", "template", "spec")}
 _TEMPLATE = ("spec", "template", "spec")
 _SHARED = "files selector all local output dry-run manager"
-_CONTAINERS = click.option("-c", "--containers", default="*", help="Which containers; * stands for any text.")
+_CONTAINERS = click.option("-c", "--containers", default="*", help="Containers to change; * is a wildcard.")
 
 
 def containers_of(obj: Obj, pattern: str = "*") -> list[tuple[str, Obj]]:
-    """Each container whose name fits, with the name of its list. Raises CommandError for objects without containers."""
+    """Returns (list field, container) for each container whose name matches.
+
+    Raises CommandError without a pod template.
+    """
     spec: Any = obj
     for key in _PLACES.get(obj["kind"], _TEMPLATE):
         spec = (spec or {}).get(key)
@@ -46,7 +49,7 @@ def _pod(obj: Obj, fields: Obj) -> Obj:
 
 
 def _containers(obj: Obj, change: Callable[[Obj], Obj], pattern: str = "*") -> Obj:
-    """The patch with what `change` returns for each container, if that is not so already."""
+    """Returns a patch that applies `change` to each matching container, omitting no-ops."""
     changes: Obj = {}
     for kind, one in containers_of(obj, pattern):
         if merge_patch.apply(one, fields := change(one)) != one:
@@ -82,10 +85,10 @@ async def image(session: Session, words: tuple[str, ...], **given: Any) -> None:
 
 @command("resources", f"words {_SHARED}", set_command)
 @_CONTAINERS
-@click.option("--limits", default="", help="The most it gets, as cpu=200m,memory=512Mi.")
-@click.option("--requests", default="", help="What is kept free for it.")
+@click.option("--limits", default="", help="Resource limits, such as cpu=200m,memory=512Mi.")
+@click.option("--requests", default="", help="Resource requests, such as cpu=100m,memory=256Mi.")
 async def resources(session: Session, containers: str, **given: Any) -> None:
-    """Set what containers request, and their limits."""
+    """Set the resource requests and limits of containers."""
     wanted = {key: parse_mapping(given[key]) for key in ("limits", "requests") if given[key]}
     if not wanted:
         raise CommandError("you must specify an update to requests or limits (in the form of --requests/--limits)")
@@ -110,9 +113,9 @@ async def serviceaccount(session: Session, words: tuple[str, ...], **given: Any)
 
 @command("selector", _SHARED, set_command)
 @click.argument("words", nargs=-1, metavar="TYPE NAME | TYPE/NAME LABEL=VALUE,…")
-@click.option("--resource-version", default="", help="Only if this is the version now.")
+@click.option("--resource-version", default="", help="Only update if the object has this resourceVersion.")
 async def selector(session: Session, words: tuple[str, ...], resource_version: str, **given: Any) -> None:
-    """Set the labels by which a service finds its pods."""
+    """Set a service's pod selector."""
     *given["words"], text = words or ("",)
     wanted = parse_mapping(text)
 
@@ -146,18 +149,18 @@ async def subject(session: Session, **given: Any) -> None:
 
 @command("env", _SHARED, set_command)
 @click.argument("words", nargs=-1, metavar="TYPE NAME | TYPE/NAME NAME=VALUE… NAME-… -")
-@click.option("--list", "list_", is_flag=True, help="Show them.")
+@click.option("--list", "list_", is_flag=True, help="List the environment variables.")
 @_CONTAINERS
-@click.option("-e", "--env", "more", multiple=True, help="NAME=VALUE.")
-@click.option("--from", "source", default="", help="configmap/NAME or secret/NAME to take keys of.")
-@click.option("--keys", multiple=True, help="Only these keys of --from.")
-@click.option("--prefix", default="", help="What is put before each name.")
-@click.option("--overwrite/--no-overwrite", default=True, help="Change what is set already.")
+@click.option("-e", "--env", "env_pairs", multiple=True, help="Variable to set, as NAME=VALUE; may be repeated.")
+@click.option("--from", "source", default="", help="Import variables from configmap/NAME or secret/NAME.")
+@click.option("--keys", multiple=True, help="With --from, import only these keys.")
+@click.option("--prefix", default="", help="Prefix to add to variable names.")
+@click.option("--overwrite/--no-overwrite", default=True, help="Allow existing variables to be overwritten.")
 async def env(session: Session, words: tuple[str, ...], list_: bool, containers: str, **given: Any) -> None:
     """Set environment variables: NAME=VALUE sets, NAME- removes, - reads them from standard input."""
     changes = [word for word in words if "=" in word or word.endswith("-")]
     given |= {"words": [word for word in words if word not in changes], "list_": list_}
-    pairs = [word.partition("=") for word in [*given["more"], *changes] if word != "-"]
+    pairs = [word.partition("=") for word in [*given["env_pairs"], *changes] if word != "-"]
     if "-" in changes:
         pairs += [line.partition("#")[0].partition("=") for line in sys.stdin.read().splitlines() if "=" in line]
     entries: list[Obj] = [{"name": name, "value": value} for name, equals, value in pairs if equals]
@@ -194,7 +197,7 @@ async def env(session: Session, words: tuple[str, ...], list_: bool, containers:
 
 
 def _gone(name: str) -> Obj:
-    """What removes a variable."""
+    """Returns the strategic merge patch entry that removes a variable."""
     return {"name": name, "$patch": "delete"}
 
 

@@ -13,8 +13,10 @@ from skiff.ctl.printing.columns import show
 from skiff.ctl.session import Session
 from skiff.ctl.targets import list_objects, of_type
 
-top_command = CommandGroup("top", help="Show the use of CPU and memory.")
-_ORDER = click.option("--sort-by", "order", type=click.Choice(["", "cpu", "memory"]), default="", help="Most first.")
+top_command = CommandGroup("top", help="Show the CPU and memory usage of pods or nodes.")
+_ORDER = click.option(
+    "--sort-by", "order", type=click.Choice(["", "cpu", "memory"]), default="", help="Sort by usage, highest first."
+)
 _BASE = "/apis/metrics.k8s.io/v1beta1"
 
 
@@ -33,18 +35,18 @@ async def _measured(session: Session, path: str, selector: str, order: str) -> l
 
 
 def _usage(usage: dict[str, str]) -> tuple[int, int]:
-    """Thousandths of a CPU, and MiB."""
+    """Returns (millicores, MiB)."""
     return Quantity.parse(usage.get("cpu", 0)).milli_value(), Quantity.parse(usage.get("memory", 0)).value() >> 20
 
 
 @command("pods pod", "selector everywhere no-headers", top_command)
 @click.argument("name", default="")
-@click.option("--containers", is_flag=True, help="Each container on its own.")
+@click.option("--containers", is_flag=True, help="Show usage per container.")
 @_ORDER
 async def pods(
     session: Session, name: str, selector: str, everywhere: bool, containers: bool, no_headers: bool, order: str
 ) -> None:
-    """Show the usage of pods."""
+    """Show the CPU and memory usage of pods."""
     middle = "" if everywhere else f"/namespaces/{session.namespace}"
     found = await _measured(session, f"{_BASE}{middle}/pods{'/' + name if name else ''}", selector, order)
     head = (["NAMESPACE"] if everywhere else []) + (["POD", "NAME"] if containers else ["NAME"])
@@ -64,7 +66,7 @@ async def pods(
 @click.argument("name", default="")
 @_ORDER
 async def nodes(session: Session, name: str, selector: str, no_headers: bool, order: str) -> None:
-    """Show the usage of nodes."""
+    """Show the CPU and memory usage of nodes."""
     found = await _measured(session, f"{_BASE}/nodes{'/' + name if name else ''}", selector, order)
     asked = await list_objects(session, await of_type(session, "nodes", name=name), selector)
     rooms = {one["metadata"]["name"]: one["status"].get("allocatable", {}) for one in asked}

@@ -17,7 +17,7 @@ from skiff.ctl.printing.columns import show
 from skiff.ctl.session import Session
 from skiff.ctl.targets import list_if_allowed, list_objects, resolve
 
-#: What objects of built-in kinds own.
+#: The resources that built-in kinds own.
 _USUAL = ("replicasets", "pods", "jobs", "controllerrevisions", "endpointslices", "persistentvolumeclaims")
 #: Kinds that nobody owns, or that are deprecated in favour of others that are shown.
 _LEFT_OUT = ("events", "endpoints")
@@ -26,7 +26,7 @@ Children = dict[str, dict[str, Obj]]
 
 
 @command("tree", "words")
-@click.option("--all", "every", is_flag=True, help="Look for all kinds, also below built-in ones.")
+@click.option("--all", "every", is_flag=True, help="Search all resource types for dependents.")
 async def tree_command(session: Session, words: tuple[str, ...], every: bool) -> None:
     """Show an object with its owners and everything it owns.
 
@@ -39,7 +39,7 @@ async def tree_command(session: Session, words: tuple[str, ...], every: bool) ->
     read, below = dict(asked), dict[tuple[str, bool], Children]()
     tops = [(await _top(session, one, read), one["metadata"].get("namespace", "")) for one in asked.values()]
     for top, place in {(top["metadata"]["uid"], place): (top, place) for top, place in tops}.values():
-        # An operator's objects may own any.
+        # A custom resource may own objects of any type.
         where = place, every or re.search(r"\.(?!k8s\.io/).*/", top["apiVersion"]) is not None
         if where not in below:
             below[where] = await _below(session, *where)
@@ -47,7 +47,7 @@ async def tree_command(session: Session, words: tuple[str, ...], every: bool) ->
 
 
 async def _top(session: Session, obj: Obj, read: dict[str, Obj]) -> Obj:
-    """The topmost owner that can be read. `read` keeps the owners by uid, for later calls."""
+    """Returns the topmost readable owner. `cache` holds owners by UID."""
     catalog, passed = await session.catalog(), set()
     with suppress(StatusError, UnknownResourceError):
         while (owner := controller_of(obj)) and (uid := owner["uid"]) not in passed:  # owners may form a circle
@@ -58,7 +58,7 @@ async def _top(session: Session, obj: Obj, read: dict[str, Obj]) -> Obj:
 
 
 async def _below(session: Session, namespace: str, every: bool) -> Children:
-    """The objects of a namespace that others own. What cannot be watched, such as metrics, is none."""
+    """Indexes a namespace's objects by owner UID. Skips resources that cannot be watched, such as metrics."""
     types = [
         one
         for one in (await session.catalog()).types
@@ -75,7 +75,7 @@ async def _below(session: Session, namespace: str, every: bool) -> Children:
 
 
 def drawn(top: Obj, children: Children, now: float, marked: Container[str]) -> list[list[str]]:
-    """One row for each object below `top`; `marked` are the uids of the requested ones."""
+    """Returns a table row for `root` and each dependent. `marked` holds the UIDs of the requested objects."""
     rows: list[list[str]] = []
 
     def draw(obj: Obj, start: str, below: str, *above: str) -> None:

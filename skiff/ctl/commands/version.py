@@ -1,4 +1,4 @@
-"""`version`: shows the versions of this client and of the server. `completion` teaches a shell this client's words."""
+"""The `version` and `completion` commands."""
 
 from importlib.metadata import version as version_of
 from typing import Any
@@ -12,9 +12,9 @@ from skiff.ctl.session import Session
 
 
 @command("version", "output")
-@click.option("--client", is_flag=True, help="Of this client only.")
+@click.option("--client", is_flag=True, help="Only show the client version.")
 async def version_command(session: Session, client: bool, output: str) -> None:
-    """Show the versions of client and server."""
+    """Show the client and server versions."""
     own = f"v{version_of('skiff-cluster')}+skiffctl"
     found: dict[str, Any] = {"clientVersion": {"gitVersion": own}}
     if (shape := printer(output)) is not None:
@@ -30,7 +30,7 @@ async def version_command(session: Session, client: bool, output: str) -> None:
 @command("completion")
 @click.argument("shell", type=click.Choice(["bash", "zsh", "fish"]))
 def completion_command(session: Session, shell: str) -> None:
-    """Print what completes commands, flags, types and names: source <(skiffctl completion bash)."""
+    """Print a shell completion script. Usage: source <(skiffctl completion bash)"""
     made = get_completion_class(shell)
     assert made is not None
     click.echo(made(click.get_current_context().find_root().command, {}, "skiffctl", "_SKIFFCTL_COMPLETE").source())

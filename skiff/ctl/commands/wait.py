@@ -24,13 +24,13 @@ _WEEK, _PAUSE = 7 * 24 * 3600.0, 0.5
 @command("wait", "words files selector everywhere all output")
 @click.option(
     "--for",
-    "wishes",
+    "conditions",
     required=True,
     multiple=True,
-    help="delete, create, condition=NAME[=VALUE] or jsonpath='{…}'[=VALUE]; several one after the other.",
+    help="What to wait for: delete, create, condition=NAME[=VALUE] or jsonpath='{…}'[=VALUE]; may be repeated.",
 )
-@click.option("--timeout", default="30s", help="How long for all of it; negative: a week.")
-async def wait_command(session: Session, wishes: tuple[str, ...], timeout: str, **given: Any) -> None:
+@click.option("--timeout", default="30s", help="Total time to wait; 0 checks once, and a negative value waits a week.")
+async def wait_command(session: Session, conditions: tuple[str, ...], timeout: str, **given: Any) -> None:
     """Wait until objects meet a condition.
 
     \b
@@ -38,8 +38,8 @@ async def wait_command(session: Session, wishes: tuple[str, ...], timeout: str, 
     skiffctl wait pod/x --for=delete
     skiffctl wait pod/x --for=jsonpath='{.status.phase}'=Running
     """
-    judges = [None if wish.lower() == "delete" else parse_condition(wish) for wish in wishes]
-    limit, creates = seconds(timeout), "create" in map(str.lower, wishes)
+    judges = [None if wish.lower() == "delete" else parse_condition(wish) for wish in conditions]
+    limit, creates = seconds(timeout), "create" in map(str.lower, conditions)
     end = asyncio.get_running_loop().time() + (_WEEK if limit < 0 else limit) if limit else None
     async with asyncio.timeout_at(end):
         while not (targets := await select_targets(session, given, may_be_none=creates or None in judges)) and creates:
@@ -48,7 +48,7 @@ async def wait_command(session: Session, wishes: tuple[str, ...], timeout: str, 
             await session.clock.sleep(_PAUSE)
     for target in targets if not creates and None not in judges else ():
         if target.seen is None:
-            await session.client.get(target.path)  # Nobody waits if one does not exist.
+            await session.client.get(target.path)  # Fail at once if it does not exist.
     for target in targets:
         is_done = target.seen is not None and all(judge and judge(target.seen) for judge in judges)
         try:
@@ -94,7 +94,7 @@ def parse_condition(wish: str) -> Predicate:
         # `{.status.phase}=Running`, also without braces or value; filters have ==
         text, *wanted = re.split("(?<!=)=(?!=)", rest)
         if not text or len(wanted) > 1:
-            raise CommandError(f"write it like jsonpath='{{.status.readyReplicas}}'=3 or without =3, not {rest}")
+            raise CommandError(f"expected jsonpath='{{.status.readyReplicas}}'[=VALUE], got {rest}")
         path = path_of(text.removeprefix("{").removesuffix("}"))
         if not wanted:
             return lambda obj: bool(find(path, obj))

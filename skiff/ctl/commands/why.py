@@ -26,12 +26,12 @@ _PROBE_TIMEOUT_SECONDS = 13.0
 
 @command("why", "words")
 async def why_command(session: Session, words: tuple[str, ...]) -> None:
-    """Say why something does not work, and what mends it.
+    """Diagnose why an object is not working, and suggest a fix.
 
     \b
     skiffctl why                   all pods of the namespace
     skiffctl why hello-1           a pod
-    skiffctl why deploy/hello      or a service, an ingress, a claim, a job, a node, …
+    skiffctl why deploy/hello      or a service, an ingress, a PVC, a job, a node, …
     """
     targets = parse(words or ["pods"], await session.catalog(), session.namespace, "pods" if len(words) == 1 else "")
     if not (objects := [obj for target in targets for obj in await list_objects(session, target)]):
@@ -48,7 +48,7 @@ async def why_command(session: Session, words: tuple[str, ...]) -> None:
                 sentence = sentence.replace("skiffctl", f"skiffctl -n {session.namespace}")
             click.echo(sentence[0].upper() + sentence[1:] + (f"\n  {said}" if said else ""))
     if well:
-        click.echo(f"No trouble found; looked at {', '.join(dict.fromkeys(well))}")
+        click.echo(f"No problems found; checked {', '.join(dict.fromkeys(well))}")
 
 
 class ProblemFoundError(Exception):
@@ -60,7 +60,7 @@ class Diagnoser:
 
     def __init__(self, session: Session) -> None:
         self._session = session
-        #: What was looked at, and what could not be.
+        #: What was checked, including what could not be read.
         self.seen: list[str] = []
         self._known: dict[tuple[str, ...], list[Obj] | None] = {}
         self._taken: causes.Amounts | None = None
@@ -86,9 +86,8 @@ class Diagnoser:
             await self._tell(f'{type_} "{other}" not found' if there == [] else "", about, place)
             if there and type_ == "services":
                 await self._tell(causes.missing_service_port(obj, there[0]), about, place)
-            is_refused = type_ == "gateways" and causes.status_problems(
-                obj
-            )  # the Gateway's own trouble comes after that
+            # The route's own problems are reported before the Gateway's.
+            is_refused = type_ == "gateways" and causes.status_problems(obj)
             if there and type_ in ("gateways", "services", "persistentvolumeclaims") and not is_refused:
                 await self.look(there[0])
         if kind == "Pod":
@@ -99,7 +98,7 @@ class Diagnoser:
             children = sorted(own, key=lambda one: str(one["metadata"]["creationTimestamp"]))[-1:]
         elif spec.get("selector") and (kind == "Service" or "template" in spec):
             children = await self._read("pods", place, labels=selector_of(obj)) or []
-        if kind == "Service":  # it answers as long as one of them is well
+        if kind == "Service":  # it works as long as one pod is healthy
             children = [one for one in children if not causes.pod_problems(one, (), self._session.now())] or children
         # A pod that has failed may have its successor already.
         for child in sorted(children, key=lambda one: one["status"].get("phase") == "Failed"):
@@ -150,7 +149,7 @@ class Diagnoser:
         await self._tell(words, causes.about(pod), pod["metadata"]["namespace"])
 
     async def _service(self, service: Obj, chosen: list[Obj], about: dict[str, str]) -> None:
-        """A Service whose pods are well."""
+        """Checks the selector, endpoints and ports of a Service whose pods are healthy."""
         place, name = service["metadata"]["namespace"], service["metadata"]["name"]
         if not service["spec"].get("selector"):
             slices = await self._read("endpointslices", place, labels=f"kubernetes.io/service-name={name}")
@@ -159,14 +158,14 @@ class Diagnoser:
         if (pods := chosen or await self._read("pods", place)) is not None:
             words = "" if chosen else "no pod has all labels that the Service selects"
             await self._tell(causes.selector_mismatch(service, pods) or words, about, place)
-        # Played pods of other images listen only where a test says so.
+        # Simulated pods of other images only listen on the ports that a test configures.
         is_known = "solo://" not in str(chosen) or "skiff.local/" in str(chosen)
         for port in find(".spec.ports[?(@.protocol=='TCP')].port", service) if is_known else ():
             path = f"/api/v1/namespaces/{place}/services/{name}:{port}/proxy/"
             try:
                 async with asyncio.timeout(_PROBE_TIMEOUT_SECONDS):
                     await self._session.client.get_bytes(path)
-                self.seen.append(f"port {port}, which answers")
+                self.seen.append(f"port {port}, which responds")
             except TimeoutError:
                 await self._tell(f"no response from port {port} within {_PROBE_TIMEOUT_SECONDS:.0f} s", about, place)
             except StatusError as error:
@@ -175,14 +174,17 @@ class Diagnoser:
                 await self._tell(str(error) if "dial tcp" in str(error) else "", about, place)
 
     async def _events(self, obj: Obj) -> list[Obj]:
-        """Warnings about an object, the latest first; of a claim all, since what it waits for is no warning."""
+        """Returns an object's Warning events, newest first.
+
+        For a PVC returns all events, since waiting is reported as Normal.
+        """
         warnings = "" if obj["kind"] == "PersistentVolumeClaim" else ",type=Warning"
         found = await events_of(self._session, obj, warnings)
         self.seen.append(f"its events{' (which you may not read)' * (found is None)}")
         return sorted(found or (), key=last_seen, reverse=True)
 
     async def _read(self, word: str, place: str = "", name: str = "", labels: str = "") -> list[Obj] | None:
-        """Empty if there are none; None if this user may not read them."""
+        """Lists objects, with caching. Returns None if the user may not read them."""
         if (question := (word, place, name, labels)) not in self._known:
             self._known[question] = await list_if_allowed(self._session, *question)
         found = self._known[question]
@@ -190,7 +192,7 @@ class Diagnoser:
         return found
 
     async def _tell(self, words: str, about: dict[str, str], place: str) -> None:
-        """Raises ProblemFoundError unless `words` are empty. Names a similar object if one is missing."""
+        """Raises ProblemFoundError unless `message` is empty. Suggests similar names for a missing object."""
         if not words:
             return
         if missing := re.search(r'([\w.]+) "([^"]+)" (is )?not found', words):

@@ -1,5 +1,5 @@
-"""Descriptions of objects and related ones as lines with tabs, which `printing.columns.aligned` aligns.
+"""Formats objects for `describe`, as tab-separated lines that `printing.columns.align_tabs` aligns.
 
-Each module describes one kind: `lines(obj, around) -> list[str]`. `ctl/commands/describe.py` first reads everything
-else that a description needs from the server, so these functions are pure.
+Each describer is a pure function `(obj, related) -> list[str]`. `ctl/commands/describe.py` fetches the related objects
+first.
 """

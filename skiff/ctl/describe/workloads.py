@@ -64,7 +64,7 @@ def _phases(pods: Sequence[Obj]) -> str:
 
 
 def _counts(kind: str, spec: Obj, status: Obj) -> list[str]:
-    """What is wanted of a workload, and how much of it there is."""
+    """Returns the lines with a workload's desired and current counts."""
     if kind == "DaemonSet":
         return [f"{title}: {status.get(key, 0)}" for title, key in _SCHEDULED]
     wanted, there = spec.get("replicas", 1), status.get("replicas", 0)

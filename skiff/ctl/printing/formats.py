@@ -11,14 +11,14 @@ from skiff.ctl.failures import CommandError
 FORMATS = "json|yaml|kyaml|name|wide|" + "|".join(
     f"{one}=…|{one}-file=…" for one in ("jsonpath", "go-template", "custom-columns")
 )
-#: Bytes, since they are for programs: `skiff.pipes` changes control characters in text.
+#: Returns bytes, so that machine-readable output bypasses the control-character escaping of `skiff.pipes`.
 Printer = Callable[[dict[str, Any]], bytes]
-#: What is said about a change besides, by the value of --dry-run.
+#: The suffix of a result message, by --dry-run value.
 DRY_RUN_SUFFIXES = {"none": "", "client": " (dry run)", "server": " (server dry run)"}
 
 
 def printer(output: str) -> Printer | None:
-    """The function that prints an object or a list; None if `output` asks for a table. Raises CommandError."""
+    """Returns the printer for an -o value, or None for table and name formats. Raises CommandError."""
     from skiff.ctl.printing import documents
 
     name, _, rest = output.partition("=")
@@ -51,7 +51,7 @@ def printer(output: str) -> Printer | None:
         if name == "jsonpath-as-json":
             path = path_of(rest.strip("{}"))
             return lambda obj: documents.to_json(find(path, obj)).encode()
-        # It is kept, since the file may be a pipe.
+        # Cached, since the file may be a pipe.
         text = asked[output] = asked.get(output) or (Path(rest).read_text() if name.endswith("file") else rest)
         is_strict = asked.get("allow_missing_template_keys") is False
         template = JSONPathTemplate(text, is_strict) if kind == "jsonpath" else GoTemplate(text, is_strict)

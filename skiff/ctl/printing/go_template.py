@@ -22,7 +22,7 @@ _VERB = re.compile(r"%([-+# 0]*\d*(?:\.\d+)?)([a-z%])")
 
 
 class _Node(NamedTuple):
-    """A text, the words of the action after it, and what is in its block before and after `else`."""
+    """Literal text, the tokens of the following action, and that action's block before and after `else`."""
 
     text: str
     words: list[str]
@@ -32,7 +32,7 @@ class _Node(NamedTuple):
 
 class GoTemplate:
     def __init__(self, text: str, is_strict: bool = False) -> None:
-        """Raises ValueError for an invalid template. With `is_strict` it must not name a key that an object lacks."""
+        """Parses a template. Raises ValueError if it is invalid. With `is_strict`, rendering fails on missing keys."""
         self._is_strict = is_strict
         actions = _actions(text)
         self._nodes, last = _block(actions)
@@ -48,8 +48,9 @@ class GoTemplate:
 
 
 def _actions(text: str) -> Iterator[tuple[str, list[str]]]:
-    """Texts, each with the words of the action after it; `end` follows the last one. `{{- ` and ` -}}` remove the white
-    space beside them.
+    """Yields (literal text, tokens of the following action), ending with a synthetic `end`.
+
+    Applies the trim markers `{{- ` and ` -}}`.
     """
     place, trims = 0, False
     for action in _ACTION.finditer(text):
@@ -69,7 +70,7 @@ def _actions(text: str) -> Iterator[tuple[str, list[str]]]:
 
 
 def _block(actions: Iterator[tuple[str, list[str]]]) -> tuple[list[_Node], list[str]]:
-    """Up to its `end` or `else`, whose words come second."""
+    """Parses up to the next `end` or `else`. Returns the nodes and that action's tokens."""
     nodes: list[_Node] = []
     for text, words in actions:
         node = _Node(text, words, [], [])
@@ -115,7 +116,7 @@ def _written(nodes: list[_Node], dot: Any, names: ChainMap[str, Any]) -> Iterato
 
 
 def _pipeline(words: list[str], dot: Any, names: ChainMap[str, Any]) -> Any:
-    """Takes its words away, up to a closing parenthesis."""
+    """Evaluates a pipeline, consuming its tokens up to a closing parenthesis."""
     before: list[Any] = []
     while True:
         function = _FUNCTIONS.get(words[0]) if words else None

@@ -12,10 +12,13 @@ TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json"
 
 
 class TablePrinter:
-    """Collects tables of one type. `text` returns the part that was added since the last call."""
+    """Accumulates Table responses for one resource. `flush` returns the lines added since the last call."""
 
     def __init__(self, type_: Resource, given: Obj, age: Callable[[Obj], str] | None = None, leading: str = "") -> None:
-        """`given` are the flags of `get`. `age` tells that in a past state: the server counts until now."""
+        """`options` are the flags of `get`.
+
+        `age` overrides the Age column for past states, since the server counts until now.
+        """
         self._type, self._given, self._age, self._leading = type_, given, age, leading
         self._namespaces = given["everywhere"] and type_.namespaced
         self._labels = [name for word in given["label_columns"] for name in word.split(",")]
@@ -100,7 +103,7 @@ def sort_key(found: list[Any]) -> tuple[int, Any, str]:
 
 
 def _made(obj: dict[str, Any]) -> dict[str, Any]:
-    """A table with only names, for servers that do not make tables."""
+    """Builds a minimal table for servers that do not support the Table format."""
     objects = obj["items"] if isinstance(obj.get("items"), list) else [obj]
     cells = ([(one.get("metadata") or {}).get(key) for key in ("name", "creationTimestamp")] for one in objects)
     rows = [{"cells": each, "object": one} for each, one in zip(cells, objects, strict=True)]

@@ -57,7 +57,10 @@ class JSONPathTemplate:
 
 
 def _found(path: str, document: Any) -> list[Any]:
-    """Raises ValueError for an index beyond its list: scripts tell by this that there is no `.items[0]` yet."""
+    """Evaluates a JSONPath.
+
+    Raises ValueError for an out-of-range index, which scripts rely on to detect a missing `.items[0]`.
+    """
     for index in _INDEX.finditer(path):
         for one in find(path[: index.start()], document) if index[1] else ():
             if isinstance(one, list) and not -len(one) <= int(index[1]) < len(one):

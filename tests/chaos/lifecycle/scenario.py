@@ -352,7 +352,7 @@ class Scenario:
     def _succeed(self, node: Node, *command: str) -> Result:
         """Runs a command until it succeeds, following the advice of each error."""
         while (result := self._run(node, command)).code != 0:
-            if command[0] == "node" and self._step.fault and "is no host of this cluster" in result.stderr:
+            if command[0] == "node" and self._step.fault and "is not a node of this cluster" in result.stderr:
                 break  # the killed command had finished its work
             if not (command := self._follow_advice(node, command, result.stderr)):
                 break

@@ -1,4 +1,4 @@
-"""Definitions for tests of custom resources, and waiting until they are served."""
+"""CRDs for custom resource tests, and helpers that wait until they are established."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Answers by which clients recognise the kind of server: existing paths, allowed methods, tables and warnings."""
+"""Responses by which clients recognise the server: paths, allowed methods, tables and warnings."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Rights that the verb in the URL does not show: the apiserver checks them when it knows what a request changes."""
+"""Permissions beyond the request's verb, checked once the apiserver knows what a request changes."""
 
 from __future__ import annotations
 

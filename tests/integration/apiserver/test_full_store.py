@@ -1,4 +1,4 @@
-"""A store without room refuses new objects, and still lets go of old ones."""
+"""A full datastore rejects new objects but still allows deletions."""
 
 from pathlib import Path
 

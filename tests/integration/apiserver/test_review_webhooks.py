@@ -143,7 +143,7 @@ async def test_rights(tmp_path: Path, server: HttpsServer) -> None:
     ("status", "more", "said"),
     [
         ({"allowed": "false", "authenticated": "false"}, {}, "Expected `bool`, got `str`"),
-        ({"allowed": True, "authenticated": True}, {"kind": "Pod"}, "answers with Pod in"),
+        ({"allowed": True, "authenticated": True}, {"kind": "Pod"}, "returned Pod in"),
         ({"allowed": True, "authenticated": True}, {"apiVersion": "other.io/v1"}, "in other.io/v1"),
     ],
 )
@@ -273,7 +273,7 @@ class TestImagePolicy:
         assert len(server.requests) == 3
 
     async def test_a_lost_server_lets_pods_pass_only_if_it_should(self, tmp_path: Path, server: HttpsServer) -> None:
-        with pytest.raises(StatusError, match=r'pods "p" is forbidden: .* answers with 400 and no review'):
+        with pytest.raises(StatusError, match=r'pods "p" is forbidden: .* returned HTTP 400 and no review'):
             await self.plugin(tmp_path, server).validate(self.pod("lost"))
         await self.plugin(tmp_path, server, defaultAllow=True).validate(asked := self.pod("lost"))
         assert asked.annotations == {"imagepolicywebhook.image-policy.k8s.io/failed-open": "true"}

@@ -131,7 +131,7 @@ async def test_late_answers(client: WebhookClient) -> None:
     [
         (Answer(404, b"no"), "the server could not find the requested resource"),
         (Answer(500, b"boom"), 'an error on the server ("boom") has prevented the request from succeeding'),
-        (Answer(200, b"[]"), "the answer is not a JSON object"),
+        (Answer(200, b"[]"), "the response is not a JSON object"),
         (Answer(200, b"x" * 1001), "the response is larger than 1000 bytes"),
         (
             Answer(307, b"", {"location": "https://127.0.0.1:1/"}),

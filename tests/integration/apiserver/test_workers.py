@@ -215,7 +215,7 @@ async def test_lasting_connections_move_to_a_worker_with_less_to_do(tmp_path: Pa
     with start_apiserver(tmp_path, store.url, "--workers=2") as server, server.http() as client:
         eventually(lambda: server.text().count("serving https://") == 2)
         os.kill(children(server)[0], signal.SIGKILL)
-        eventually(lambda: "it is started again" in server.text())
+        eventually(lambda: "; restarting" in server.text())
         async with lean_http.opened(KubeConfig.load(server.kubeconfig()), 16) as connections:  # all with the first
             eventually(lambda: server.text().count("serving https://") == 3)
             for _ in range(200):

@@ -220,7 +220,7 @@ async def test_other_nodes_may_have_what_was_loaded_here_and_nothing_else(shim: 
         assert digest_of(whole) == layer["digest"]
         assert await read(own, layer["digest"], layer["size"] - 9) == whole[-9:]
         for image, digest in ((name, ""), (name, pulled.manifest_digest), (own, pulled.manifest_digest)):
-            with pytest.raises(RpcError, match=r"was not loaded on this node|is no part of") as refused:
+            with pytest.raises(RpcError, match=r"was not loaded on this node|is not part of") as refused:
                 await read(image, digest)
             assert refused.value.code == Code.NOT_FOUND
     finally:
@@ -305,7 +305,7 @@ async def test_of_a_damaged_archive_nothing_stays(shim: Node, tmp_path: Path) ->
     del files[entries[1]["Layers"][0]]
     (tmp_path / "half.tar").write_bytes(layer_tar([FileEntry(name, data) for name, data in files.items()]))
     async with open_images(f"unix://{shim.containerd_socket}") as images:
-        with pytest.raises(ArchiveError, match="does not hold it"):
+        with pytest.raises(ArchiveError, match="does not contain it"):
             await images.load(str(tmp_path / "half.tar"))
         assert not [tag for info in await images.all() for tag in info.tags if "half" in tag]
 
@@ -314,9 +314,9 @@ async def test_files_that_are_no_archives_are_refused_in_a_sentence(shim: Node, 
     cases = {
         "text": (b"no tar file at all", "is not a tar file"),
         "empty.tar": (layer_tar([FileEntry("/x", b"")]), "neither manifest.json nor index.json"),
-        "broken.tar": (layer_tar([FileEntry("/manifest.json", b'[{"Layers": []}]')]), "damaged"),
-        "json.tar": (layer_tar([FileEntry("/index.json", b"{")]), "damaged"),
-        "hole.tar": (layer_tar([FileEntry("/manifest.json", b'[{"Config": "c.json"}]')]), "does not hold it"),
+        "broken.tar": (layer_tar([FileEntry("/manifest.json", b'[{"Layers": []}]')]), "corrupt"),
+        "json.tar": (layer_tar([FileEntry("/index.json", b"{")]), "corrupt"),
+        "hole.tar": (layer_tar([FileEntry("/manifest.json", b'[{"Config": "c.json"}]')]), "does not contain it"),
     }
     async with open_images(f"unix://{shim.containerd_socket}") as images:
         for name, (content, complaint) in cases.items():

@@ -91,7 +91,7 @@ async def test_founders_that_do_not_agree_are_told_of_both_clusters(tmp_path: Pa
     try:
         await told(first, "waiting for a leader")
         said = refusal(member, cluster)
-        assert f"the member at {first.peer_url} is of cluster " in said
+        assert f"the member at {first.peer_url} is in cluster " in said
         assert "the same --initial-cluster and --initial-cluster-token" in said
     finally:
         first.end()
@@ -127,4 +127,4 @@ async def test_a_member_that_was_not_added_is_told_the_command(tmp_path: Path) -
     finally:
         first.end()
     said = refusal(member, f"a={first.peer_url},b={member.peer_url}", state="existing")
-    assert "one must run to be joined" in said
+    assert "no member in --initial-cluster is reachable" in said

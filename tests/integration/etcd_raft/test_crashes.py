@@ -223,7 +223,7 @@ async def test_a_full_disk_ends_the_member_and_loses_nothing(small_disk: Path) -
         await member.ready()
         written = await written_until_refused(member)
         assert member.ended() == 1
-        assert "No space left on device; free or mend the disk" in member.log
+        assert "No space left on device; free space or repair the disk" in member.log
         enlarge(small_disk)
         member.start()
         await member.ready()

@@ -165,7 +165,7 @@ async def test_a_key_that_does_not_fit_its_certificate_is_named(stage: list[Memb
     member.credentials.key.write_text("no key")
     member.start()
     assert member.ended() == 1
-    assert "are no certificate and its key in PEM" in member.log
+    assert "are not a valid PEM key pair" in member.log
     assert len(member.log.strip().splitlines()) == 1
 
 
@@ -192,7 +192,7 @@ async def test_a_revoked_certificate_no_longer_gets_in(tmp_path: Path) -> None:
         assert timed in await asyncio.to_thread(member.metrics)
         revoked.write_bytes(revocation_list(credentials.certificate.read_bytes()).public_bytes(Encoding.PEM))
         assert "Error" in member.etcdctl("--command-timeout=2s", "get", "a", check=False)
-        assert "its certificate is not one that is admitted here" in member.log
+        assert "client certificate is not allowed" in member.log
     finally:
         member.end()
 

@@ -110,7 +110,7 @@ def test_an_exam_ends_by_itself_and_tells_what_was_done(
     assert run(["learn", "exam"]) == 0
     told = capsys.readouterr().out
     assert f"✓ {number:>2}  Repair: deleted, but still there: 4 points" in told
-    assert "patch configmaps: refused (422)" in told
+    assert "patch configmaps: rejected (422)" in told
     assert "configmap/more: created" in told
     assert not folder.exists()
     assert outside(cluster) == before
@@ -155,7 +155,7 @@ def test_a_strangers_lesson_reaches_its_namespace_only(
 
 
 def test_teachers_hear_what_is_wrong_with_a_lesson(cluster: Cluster, tmp_path: Path) -> None:
-    with pytest.raises(InvalidLessonError, match="content before anybody has done anything"):
+    with pytest.raises(InvalidLessonError, match="passes before the solution is applied"):
         stage(strange(tmp_path / "odd", 'goal(True, "Always.")\n'), cluster).rehearse(cluster)
 
 
@@ -262,7 +262,7 @@ def test_a_rehearsal_asks_before_it_uses_a_strange_cluster(tmp_path: Path, capsy
     document = {"clusters": clusters, "contexts": contexts, "users": users, "current-context": "work"}
     (file := tmp_path / "kubeconfig").write_text(json.dumps(document))
     assert run(["learn", "test", "first-pod", "--here", f"--kubeconfig={file}"]) == 1
-    assert "Go on?" in capsys.readouterr().err
+    assert "Continue?" in capsys.readouterr().err
 
 
 def test_a_rehearsal_that_fails_leaves_nothing(cluster: Cluster, tmp_path: Path) -> None:

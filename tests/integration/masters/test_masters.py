@@ -65,7 +65,7 @@ def test_backups_are_made_from_time_to_time_and_no_service_notices(masters: list
     files = second.folder / "backups"
     assert "the last 2 are kept" in second.skiff("backup", "--every=6h", "--keep=2", str(files)).stdout
     eventually(lambda: len(list(files.glob("skiff-m2-*.tar"))) == 1, "the first backup")
-    assert f"Datastore backups: the last, in {files}" in second.skiff("status").stdout
+    assert f"Datastore backups: the latest in {files}" in second.skiff("status").stdout
     assert ((second.folder / "run" / "supervisor.pid").read_text(), second.pids()) == before
 
 
@@ -114,12 +114,12 @@ def test_no_acknowledged_write_is_lost_with_a_master(masters: list[Host]) -> Non
 def test_it_comes_back_with_another_address_and_masters_leave(masters: list[Host]) -> None:
     first, second, third = masters
     refused = third.skiff("down", "--purge", "--yes", check=False)  # m1 is off.
-    assert "the others would have no majority" in refused.stderr
+    assert "would lose etcd quorum" in refused.stderr
     first.move(91)
     first.skiff("up", "--no-kubeconfig")
     assert "members: 3" in first.skiff("status").stdout
-    assert "m3 is a control-plane node that responds" in second.skiff("node", "remove", "m3", check=False).stderr
+    assert "m3 is a running control-plane node" in second.skiff("node", "remove", "m3", check=False).stderr
     third.lose_power()
-    assert "the datastore continues without its member m3" in second.skiff("node", "remove", "m3").stdout
+    assert "removed etcd member m3" in second.skiff("node", "remove", "m3").stdout
     assert "the other control-plane nodes continue without this one" in first.skiff("down", "--purge", "--yes").stdout
     assert "members: 1" in second.skiff("status").stdout

@@ -73,7 +73,7 @@ def test_requests_fail_as_often_as_the_test_says(cluster: Cluster, core: Any) ->
     began = monotonic()
     core.read_namespaced_config_map("m", "default")
     assert monotonic() - began >= 0.3
-    with pytest.raises(ClusterError, match="'put' is none of write, get"):
+    with pytest.raises(ClusterError, match="'put' is not one of write, get"):
         cluster.refuse("put")
 
 

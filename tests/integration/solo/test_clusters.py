@@ -156,7 +156,7 @@ def test_errors_of_apply_name_the_place(cluster: Cluster, tmp_path: Path) -> Non
         cluster.apply(file)
     assert refused.value.reason == "NotFound"
     file.write_text("a: b\n---\na: [\n")
-    with pytest.raises(ClusterError, match=r"all\.yaml, document 2: this is no YAML"):
+    with pytest.raises(ClusterError, match=r"all\.yaml, document 2: invalid YAML"):
         cluster.apply(tmp_path)
 
 
@@ -228,7 +228,7 @@ def test_played_pods_answer_what_the_test_says(cluster: Cluster) -> None:
 
     assert run("cat", "/etc/hostname").read_stdout() == "web\n"
     assert run("false").returncode == 3
-    assert "no answer" in run("rm", "-r", "/").read_stderr()
+    assert "no output is configured" in run("rm", "-r", "/").read_stderr()
 
 
 def test_ports_of_played_pods(cluster: Cluster) -> None:

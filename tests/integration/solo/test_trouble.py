@@ -74,7 +74,7 @@ def test_pods_say_themselves_what_goes_wrong(cluster: Cluster) -> None:
     cluster.settle()
     told = {(event["involvedObject"]["name"], event["reason"], event["message"]) for event in cluster.list("events")}
     assert ("unknown", "Failed", "Error: ImagePullBackOff") in told
-    assert ("slow", "Unhealthy", "Readiness probe failed: the test wants it") in told
+    assert ("slow", "Unhealthy", "Readiness probe failed: simulated by the test") in told
     assert ("evicted", "Evicted", "The node was low on resource: memory. ") in told
     evicted = cluster.wait("pod/evicted", "DisruptionTarget", seconds=0)
     assert evicted

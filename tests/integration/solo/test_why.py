@@ -66,7 +66,7 @@ spec:
 @pytest.mark.parametrize(
     ("manifest", "word", "sentence"),
     [
-        (PODS, "deploy/web", "No trouble found; looked at deployment.apps/web, pods (1)"),
+        (PODS, "deploy/web", "No problems found; checked deployment.apps/web, pods (1)"),
         (PODS.replace("toolbox", "tolbox"), "deploy/web", "The registry has no image skiff.local/tolbox; correct the"),
         (
             PODS.replace("ports:", "envFrom: [{secretRef: {name: db}}], ports:"),
@@ -76,9 +76,9 @@ spec:
         (
             PODS + "---\n" + SERVICE % ("web", ", targetPort: http"),
             "svc/web",
-            "No trouble found; looked at service/web",
+            "No problems found; checked service/web",
         ),
-        (PODS + "---\n" + SERVICE % ("web", ""), "svc/web", "Nobody listens at "),
+        (PODS + "---\n" + SERVICE % ("web", ""), "svc/web", "Nothing is listening at "),
         (
             PODS + "---\n" + SERVICE % ("web", ", targetPort: htp"),
             "svc/web",
@@ -106,7 +106,7 @@ spec:
         (
             CRON.replace("spec:\n", "spec:\n  suspend: true\n"),
             "cronjob/late",
-            "Cronjob/late is suspended; let it go on",
+            "Cronjob/late is suspended; resume it",
         ),
     ],
 )
@@ -125,7 +125,7 @@ def test_a_user_who_may_only_look_gets_an_answer(cluster: Cluster, capsys: pytes
     cluster.settle()
     assert run(["create", "rolebinding", "v", "--clusterrole=view", "--user=eve"]) == 0
     assert run(["why", "deploy/web", "--as=eve"]) == 0
-    assert "No node has the labels that the pod asks for; compare deployment/web" in capsys.readouterr().out
+    assert "No node has the labels that the pod requires; compare deployment/web" in capsys.readouterr().out
 
 
 def test_the_history_of_what_people_did(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
@@ -176,7 +176,7 @@ def test_unusual_services_that_work(
     cluster: Cluster, capsys: pytest.CaptureFixture[str], manifests: tuple[str, ...]
 ) -> None:
     cluster.apply(*(f"{one}\n" for one in manifests))
-    assert why(cluster, capsys, "svc/web").startswith("No trouble found")
+    assert why(cluster, capsys, "svc/web").startswith("No problems found")
 
 
 def test_pods_on_a_lost_node(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
@@ -214,15 +214,15 @@ def test_not_all_that_names_a_node_is_a_pod(cluster: Cluster, capsys: pytest.Cap
     cluster.apply(
         {"apiVersion": "storage.k8s.io/v1", "kind": "VolumeAttachment", "metadata": {"name": "a"}, "spec": spec}
     )
-    assert why(cluster, capsys, "volumeattachment/a").startswith("No trouble found")
+    assert why(cluster, capsys, "volumeattachment/a").startswith("No problems found")
 
 
 @pytest.mark.parametrize(
     ("line", "sentence"),
     [
-        ('relation "users" not found', 'Container main ends with exit code 1, after it wrote "relation "users" not'),
-        ("backup: exit code 0", "Container main ends with exit code 1, after"),
-        ("exec /db: exec format error", "Image example.org/db is for other processors"),
+        ('relation "users" not found', 'Container main failed with exit code 1, after it wrote "relation "users" not'),
+        ("backup: exit code 0", "Container main failed with exit code 1, after"),
+        ("exec /db: exec format error", "Image example.org/db is for a different CPU"),
     ],
 )
 def test_the_last_line_of_a_log(cluster: Cluster, capsys: pytest.CaptureFixture[str], line: str, sentence: str) -> None:
@@ -238,7 +238,7 @@ def test_a_service_without_a_selector_needs_endpoints(cluster: Cluster, capsys: 
     metadata = {"name": "db", "labels": {"kubernetes.io/service-name": "db"}}
     body = {"addressType": "IPv4", "endpoints": [{"addresses": ["192.0.2.1"]}], "ports": [{"port": 80}]}
     cluster.apply({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": metadata, **body})
-    assert why(cluster, capsys, "svc/db").startswith("No trouble found")
+    assert why(cluster, capsys, "svc/db").startswith("No problems found")
 
 
 def test_a_pod_that_goes_meanwhile_hides_no_other(

@@ -517,7 +517,7 @@ def test_sets_of_fields() -> None:
     assert [
         fieldset.text(path) for path in fieldset.paths({"f:l": {'k:{"a":1,"b":"c"}': {}, 'v:"d"': {}, "i:3": {}}})
     ] == [".l[3]", '.l[a=1,b="c"]', '.l[="d"]']
-    with pytest.raises(ValueError, match="no set"):
+    with pytest.raises(ValueError, match="invalid fieldsV1"):
         fieldset.parse({"x": {}})
 
 

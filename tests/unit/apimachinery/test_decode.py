@@ -362,7 +362,7 @@ def test_what_is_applied_is_not_completed() -> None:
             "Expecting ',' delimiter: line 1 column 8 (char 7)",
         ),
         (b"[1 2]", "Expecting ',' delimiter: line 1 column 4 (char 3)"),
-        (b"[NaN]", "NaN is no value of JSON"),
+        (b"[NaN]", "NaN is not a valid JSON value"),
         (b'{"kind":3}', "json: cannot unmarshal number into Go struct field .kind of type string"),
         (b"[]", "json: cannot unmarshal array into Go value of type struct {"),
         *(

@@ -403,7 +403,7 @@ class TestNodeRestriction:
 
 
 def test_unknown_plugins_are_named(objects: MemoryObjects) -> None:
-    with pytest.raises(ValueError, match="--enable-admission-plugins: there is no plugin 'Magic'"):
+    with pytest.raises(ValueError, match="--enable-admission-plugins: unknown plugin 'Magic'"):
         build(objects, "--enable-admission-plugins=Magic")
 
 

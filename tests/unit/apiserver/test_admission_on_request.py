@@ -45,7 +45,7 @@ def test_they_are_off_until_asked_for(objects: MemoryObjects) -> None:
     assert not off.keys() & {plugin.name for plugin in build(objects).plugins}
     for name, plugin in off.items():
         if plugin.lacks_configuration:
-            with pytest.raises(ValueError, match=f"{name} needs a file of --admission-control-config-file"):
+            with pytest.raises(ValueError, match=f"{name} requires --admission-control-config-file"):
                 only(objects, name)
         else:
             assert [plugin.name for plugin in only(objects, name).plugins] == [name]
@@ -55,7 +55,7 @@ def test_they_are_off_until_asked_for(objects: MemoryObjects) -> None:
 def test_some_are_known_and_do_nothing(objects: MemoryObjects, caplog: pytest.LogCaptureFixture, name: str) -> None:
     with caplog.at_level(logging.WARNING):
         assert only(objects, name).plugins == ()
-    assert f"{name} is known but not there yet" in caplog.text
+    assert f"{name} is not implemented" in caplog.text
 
 
 async def test_everything_or_nothing_may_pass(objects: MemoryObjects) -> None:

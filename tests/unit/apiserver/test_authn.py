@@ -374,10 +374,10 @@ class TestServiceAccountTokens:
         assert (await cluster.review(token))["error"] == "[invalid bearer token, the token has expired]"
         token = (await cluster.request(BOUND))["status"]["token"]
         await cluster.objects.delete(info("pods"), "web", "p")
-        assert "ended with pods p (uid-p)" in (await cluster.review(token))["error"]
+        assert "pods p (uid-p) was deleted" in (await cluster.review(token))["error"]
         token = (await cluster.request({}))["status"]["token"]
         cluster.objects.put("serviceaccounts", "app", "web", metadata={"uid": "another"})
-        assert "ended with serviceaccounts app (uid-app)" in (await cluster.review(token))["error"]
+        assert "serviceaccounts app (uid-app) was deleted" in (await cluster.review(token))["error"]
 
     async def test_what_the_author_of_a_review_says_of_the_user_stays_without_another(self, cluster: Cluster) -> None:
         answer = await cluster.review("x", authenticated=True, user={"username": "me"})
@@ -414,7 +414,7 @@ class TestServiceAccountTokens:
             assert not caplog.messages
             clock.advance(3617)
             await cluster.chain.authenticate(bearer(answer["status"]["token"]))
-        assert "web/app uses a token for which its volume has had a newer one for 10 s" in caplog.text
+        assert "web/app uses a stale token, past its refresh time by 10 s" in caplog.text
 
     @pytest.mark.parametrize(
         ("spec", "code", "text"),

@@ -82,8 +82,8 @@ def test_mistakes() -> None:
     assert message({"name": "a"}) == "authorizers[0]: Object missing required field `type`"
     assert message({"type": "Node"}) == "authorizers[0]: Object missing required field `name`"
     assert message({"type": "Other", "name": "a"}).startswith("authorizers[0].type: ")
-    assert "names differ" in message(NODE, {**NODE, "name": "b"})
-    assert "names differ" in message(NODE, {"type": "RBAC", "name": "node"})
+    assert "names must be unique" in message(NODE, {**NODE, "name": "b"})
+    assert "names must be unique" in message(NODE, {"type": "RBAC", "name": "node"})
     assert message({"type": "Webhook", "name": "a"}).startswith("authorizers[0]: webhook is required")
     assert message({**NODE, "name": "A"}).startswith("authorizers[0]: authorizer name is invalid")
 
@@ -96,7 +96,7 @@ def test_mistakes() -> None:
         ({"authorizedTTL": "-1s"}, ": authorizedTTL and unauthorizedTTL must be > 0s"),
         ({"failurePolicy": "Foo"}, ".failurePolicy: Invalid enum value 'Foo'"),
         ({"connectionInfo": {"type": "KubeConfigFile"}}, ".connectionInfo: kubeConfigFile must"),
-        ({"connectionInfo": {"type": "InClusterConfig"}}, ".connectionInfo: an apiserver cannot ask itself"),
+        ({"connectionInfo": {"type": "InClusterConfig"}}, ".connectionInfo: InClusterConfig is not supported"),
         ({"connectionInfo": {"type": "KubeConfigFile", "kubeConfigFile": "a"}}, ".connectionInfo: kubeConfigFile must"),
         ({"conditions": [""]}, ".matchConditions[0]: compilation failed"),
         ({"conditions": ["request.user"]}, ".matchConditions[0]: 'request.user' must evaluate to bool but got string"),

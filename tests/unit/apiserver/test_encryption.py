@@ -309,7 +309,7 @@ async def test_a_followed_file(tmp_path: Path, caplog: pytest.LogCaptureFixture)
         path.write_text(text)
         await followed.look(use)
     assert used == [b"two"]
-    assert f"--some-config: {path}: it is wrong; the earlier content stays in use" in caplog.text
+    assert f"--some-config: {path}: it is wrong; keeping the previous configuration" in caplog.text
 
 
 async def test_the_plugins_key_changes(tmp_path: Path, plugin: kms_plugin.Plugin) -> None:

@@ -59,10 +59,10 @@ def test_providers(providers: list[dict[str, Any]], expected: str) -> None:
     ("resources", "expected"),
     [
         ([], ".resources: "),
-        (["Secrets"], ': "Secrets" is no resource that can be encrypted'),
-        (["*"], ': "*" is no resource that can be encrypted; all are *.*'),
+        (["Secrets"], ': "Secrets" cannot be encrypted'),
+        (["*"], ': "*" cannot be encrypted; use *.* for all resources'),
         (["events.events.k8s.io"], ": events.events.k8s.io are stored as events of the core group"),
-        (["pods.extensions"], ': "pods.extensions" is no resource'),
+        (["pods.extensions"], ': "pods.extensions" cannot be encrypted'),
         (["pods.*"], ': "pods.*": encrypting the same resource across groups is not supported'),
         (["secrets", "*."], ": resources of the same list must not overlap"),
         (["secrets", "secrets"], ": resources of the same list must not overlap"),

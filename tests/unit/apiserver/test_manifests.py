@@ -70,7 +70,7 @@ def test_lists_are_read_too() -> None:
         ({**webhooks(), "more": 1}, 'unknown field "more"'),
         (webhooks(sideEffects="Some"), 'webhooks[0].sideEffects: Unsupported value: "Some"'),
         (webhooks(client={"service": {"name": "a", "namespace": "b"}}), "has clientConfig.service, which only objects"),
-        (policy(), "ValidatingAdmissionPolicy is none of ValidatingWebhookConfiguration in"),
+        (policy(), "ValidatingAdmissionPolicy is not one of ValidatingWebhookConfiguration in"),
         ({**webhooks(), "apiVersion": f"{GROUP}/v1beta1"}, "none of"),
         ({"metadata": {}}, "a document has no apiVersion and kind"),
         ({**HEAD, "kind": "List", "items": [None]}, "a document has no apiVersion and kind"),
@@ -87,7 +87,7 @@ def test_what_is_refused(obj: Obj, complaint: str) -> None:
 @pytest.mark.parametrize(
     ("objects", "complaint"),
     [
-        ((policy(), binding("q")), '"b.static.k8s.io" binds "q", which no file of the folder has'),
+        ((policy(), binding("q")), '"b.static.k8s.io" binds "q", which no manifest defines'),
         ((policy(), binding(paramRef={"name": "a", "parameterNotFoundAction": "Deny"})), "has spec.paramRef"),
         ((policy(paramKind={"apiVersion": "v1", "kind": "ConfigMap"}),), "has spec.paramKind"),
         ((policy(expression="nobody.knows"),), "undeclared reference"),
@@ -115,11 +115,11 @@ def test_the_configuration_names_the_folders(tmp_path: Path, caplog: pytest.LogC
 
     own = "ValidatingAdmissionPolicyConfiguration"
     assert chosen(own, tmp_path) == {"ValidatingAdmissionPolicy": str(tmp_path)}
-    assert "what it says of Priority has no effect" in caplog.text
+    assert "ignoring the configuration of plugin Priority" in caplog.text
     assert chosen(own, "") == {}
     for kind, folder, complaint in (
-        (own, "here", "staticManifestsDir must be the absolute path of a folder"),
-        (own, tmp_path / "part.json", "part.json' is none"),
+        (own, "here", "staticManifestsDir must be an absolute path to a directory"),
+        (own, tmp_path / "part.json", "absolute path to a directory, got"),
         ("WebhookAdmissionConfiguration", tmp_path, f"it must be {CONFIGURATION}/v1, Kind={own}"),
     ):
         with pytest.raises(ValueError, match=complaint):

@@ -207,7 +207,7 @@ async def test_the_file_changes(issuer: Issuer, tmp_path: Path) -> None:
     assert await found.authenticate_token(token, ()) is None
     with pytest.raises(ValueError, match=r"jwt\[0\]: .*`issuer`"):
         await found.use(content({"claimMappings": SUB}))
-    with pytest.raises(ValueError, match="starts again"):
+    with pytest.raises(ValueError, match="requires an apiserver restart"):
         await found.use(content(anonymous={"enabled": False}))
     await found.use(content(entry(issuer, "two")))
     assert (await user_of(found, token)).name == "x:jane"

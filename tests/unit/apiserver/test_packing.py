@@ -24,7 +24,7 @@ ITEMS: list[Item] = [(f"a/{n:03}", value(f"{n:03}", "a", app="web" * 20), n + 1,
 
 @pytest.fixture
 def cache(monkeypatch: pytest.MonkeyPatch) -> ResourceCache:
-    monkeypatch.setattr("apiserver.storage.watch_cache.PACK_ABOVE", 90)
+    monkeypatch.setattr("apiserver.storage.watch_cache.COMPRESS_ABOVE", 90)
     made = ResourceCache("/registry/configmaps/", Indexer())
     made.load(ITEMS, 100, 0.0)
     return made

@@ -52,11 +52,11 @@ async def test_a_task_that_ended_though_it_runs_for_ever_is_not_well(caplog: pyt
     async def fail() -> None:
         raise RuntimeError("a mistake of ours")
 
-    running = spawn(asyncio.Event().wait(), "keep CustomResourceDefinitions")
+    running = spawn(asyncio.Event().wait(), "reconcile CRDs")
     checks = PostStartHooks(asyncio.Event(), ping).checks([running], is_first=True)
     assert await checks[KINDS]() == ""
     running.cancel()
-    broken = spawn(fail(), "keep CustomResourceDefinitions")
+    broken = spawn(fail(), "reconcile CRDs")
     await asyncio.wait([running, broken])
     checks = PostStartHooks(asyncio.Event(), ping).checks([broken], is_first=True)
     assert "has ended" in await checks[KINDS]()

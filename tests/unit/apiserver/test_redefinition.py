@@ -309,7 +309,7 @@ async def test_a_list_lacks_nothing_if_the_new_definition_is_found_when_everythi
     server.store.put(DEFINITION, definition(generation=2))
     server.store.put(THINGS + "a", thing("a"))
     await server.feed._load()
-    with pytest.raises(errors.StatusError, match="the definition has just changed"):
+    with pytest.raises(errors.StatusError, match="the CustomResourceDefinition has just changed"):
         await listing
 
 

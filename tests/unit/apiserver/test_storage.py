@@ -474,7 +474,7 @@ async def test_parts_of_the_server_hear_of_a_dead_store_as_of_any_refusal() -> N
         objects.delete(info, "", "a"),
         objects.get_latest(info, "", "a"),
     ):
-        with pytest.raises(errors.StatusError, match="the store does not answer"):
+        with pytest.raises(errors.StatusError, match="etcd is not responding"):
             await asking
 
 

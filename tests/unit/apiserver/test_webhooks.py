@@ -107,7 +107,7 @@ def test_whose_credentials_a_webhook_gets(tmp_path: Path) -> None:
         with pytest.raises(ValueError, match=complaint):
             WebhookCredentials(str(file), ManualClock())
     for user, complaint in (
-        ({"exec": {"command": "x"}}, "do not run programs for credentials"),
+        ({"exec": {"command": "x"}}, "do not support exec credential plugins"),
         ({"tokenFile": "no"}, "No such file"),
     ):
         (tmp_path / "file").write_text(json.dumps({"users": [{"name": "*", "user": user}]}))

@@ -30,5 +30,5 @@ def test_tokens_are_never_signed_with_such_a_key(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("part", ["d", "dmp1", "dmq1", "iqmp"])
 def test_numbers_that_do_not_belong_together_are_refused(part: str) -> None:
-    with pytest.raises(ValueError, match="do not belong together"):
+    with pytest.raises(ValueError, match="inconsistent RSA key parameters"):
         load_key(pem(B, C, **{part: 3}))

@@ -157,8 +157,8 @@ def test_a_node_renews_the_certificate_of_its_own_agents_alone() -> None:
     ("name", "dns", "ips", "sentence"),
     [
         ("w", ["w"], ["10.0.0.2"], ""),
-        ("w", ["w"], ["10.0.0.3"], "10.0.0.3 is not known to be of node w"),
-        ("w", ["kubernetes.default.svc"], ["10.0.0.2"], "kubernetes.default.svc is not known to be of node w"),
+        ("w", ["w"], ["10.0.0.3"], "10.0.0.3 is not a name or address of node w"),
+        ("w", ["kubernetes.default.svc"], ["10.0.0.2"], "kubernetes.default.svc is not a name or address of node w"),
         ("w", ["w"], ["10.0.0.1"], "10.0.0.1 belongs to node cp"),
         ("w", ["w"], ["::ffff:10.0.0.1"], "10.0.0.1 belongs to node cp"),
         ("w", ["w"], ["10.96.0.1"], "10.96.0.1 belongs to Service default/kubernetes"),

@@ -177,12 +177,12 @@ def test_a_default_backend_serves_what_no_rule_does() -> None:
     ("one", "message"),
     [
         (path("/", "none"), 'service "none" not found'),
-        (path("/", "away"), 'service "away" is of type ExternalName, which is not followed'),
+        (path("/", "away"), 'service "away" is of type ExternalName, which is not supported'),
         (path("/", number=53), 'service "web" has no TCP port 53'),
         (path("/", name="nope"), 'service "web" has no TCP port nope'),
         (
             {**path("/"), "backend": {"resource": {"kind": "B"}}},
-            "a backend is a resource, and only Services are possible",
+            "resource backends are not supported, only Services",
         ),
         (path("/a b"), "path '/a b' has a space or control character, or is longer than 1024"),
         (path("/a%0Ab"), "path '/a%0Ab' has a space or control character, or is longer than 1024"),
@@ -330,7 +330,7 @@ def test_what_nobody_expected_of_one_ingress_stops_no_other(monkeypatch: pytest.
     site.ingress("b", "b.com", path("/"))
     assert site.routes("b") == {"b.com": "web:http"}
     assert site.routes("a") == {"a.com/first": "web:http"}
-    assert site.events == [("SyncFailed", "served in part: RuntimeError: odd")]
+    assert site.events == [("SyncFailed", "partially served: RuntimeError: odd")]
 
 
 def test_a_certificate_without_other_names_is_for_that_of_its_subject() -> None:
@@ -370,14 +370,14 @@ def short_key() -> bytes:
     [
         ({}, "it has no tls.crt"),
         ({"tls_crt": b"x"}, "it has no tls.key"),
-        ({"tls_crt": b"x", "tls_key": b"x"}, "tls.crt is no certificate in PEM format"),
+        ({"tls_crt": b"x", "tls_key": b"x"}, "tls.crt is not a certificate in PEM format"),
         (
             {"tls_crt": AUTHORITY.certificate_pem, "tls_key": b"x"},
-            "tls.key is no unencrypted private key in PEM format",
+            "tls.key is not an unencrypted private key in PEM format",
         ),
         (
             {"tls_crt": AUTHORITY.certificate_pem, "tls_key": short_key()},
-            "tls.key does not belong to the first certificate of tls.crt",
+            "tls.key does not match the first certificate of tls.crt",
         ),
     ],
 )
@@ -452,7 +452,7 @@ def test_what_was_written_for_another_controller_gets_an_event() -> None:
     site.ingress("a", "foo.com", path("/"), ingressClassName="traefik")
     site.turn()
     assert site.events == [
-        ("ClassNotFound", 'IngressClass "traefik" not found, so nobody serves this; there are: ours')
+        ("ClassNotFound", 'IngressClass "traefik" not found, so no controller serves this Ingress; available classes: ours')
     ]
     site.put(CLASSES, {"metadata": {"name": "traefik"}, "spec": {"controller": INGRESS_CONTROLLER}})
     annotations = {
@@ -465,7 +465,7 @@ def test_what_was_written_for_another_controller_gets_an_event() -> None:
     assert site.routes("a") == {"foo.com": "web:http"}
     start = "annotation nginx.ingress.kubernetes.io/"
     assert site.events[1:] == [
-        ("InvalidAnnotation", f"{start}proxy-body-size: 'much' is not possible, only \\d{{1,9}}[kmgKMG]?"),
+        ("InvalidAnnotation", f"{start}proxy-body-size: 'much' is invalid; expected \\d{{1,9}}[kmgKMG]?"),
         ("AnnotationIgnored", f"{start}server-snippet is for another controller and has no effect"),
     ]
 
@@ -539,10 +539,10 @@ def test_an_ingress_that_no_class_serves_says_so() -> None:
     annotations = {"kubernetes.io/ingress.class": "traefik"}
     site.put(INGRESSES, {**current, "metadata": {**current["metadata"], "annotations": annotations}})
     site.turn()
-    end = "so nobody serves this; there are: ours"
+    end = "so no controller serves this Ingress; available classes: ours"
     assert sorted(text for _, text in site.events) == [
         f'IngressClass "traefik" not found, {end}',
-        f"no IngressClass is named, {end}",
+        f"no ingressClassName is set, {end}",
     ]
 
 

@@ -359,7 +359,7 @@ def test_a_requested_address_is_given_or_refused() -> None:
     "part", ["x", "192.0.2.9-192.0.2.1", "192.0.2.0/33", "2001:db8::/64", "10.0.0.1-2001:db8::1", "10.0.0.0/8"]
 )
 def test_a_pool_says_what_is_wrong_with_it(part: str) -> None:
-    with pytest.raises(ValueError, match=r"pool has|is no address|ends before"):
+    with pytest.raises(ValueError, match=r"pool has|is not an IP address|ends before"):
         LoadBalancerIPPool([part])
 
 

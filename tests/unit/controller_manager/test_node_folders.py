@@ -107,7 +107,7 @@ def test_a_node_that_falls_silent_is_not_waited_for() -> None:
     world.turn()
     assert SELECTED_NODE not in world.objects[CLAIMS, "data"]["metadata"]["annotations"]
     assert world.order() == DISCARD
-    assert any(text.endswith('node "a" does not answer') for _, text in world.events)
+    assert any(text.endswith('node "a" is unreachable') for _, text in world.events)
 
 
 def test_a_released_volume_goes_once_its_data_are_gone() -> None:
@@ -222,12 +222,12 @@ def test_a_node_cannot_have_another_one_show_its_files() -> None:
     ("of_class", "of_claim", "complaint"),
     [
         ({"volumeBindingMode": "Immediate"}, {}, "needs volumeBindingMode: WaitForFirstConsumer"),
-        ({"parameters": {"path": "/etc"}}, {}, "the class has parameters (path), and there are none"),
+        ({"parameters": {"path": "/etc"}}, {}, "StorageClass parameters are not supported: path"),
         ({"mountOptions": ["ro"]}, {}, "mountOptions"),
-        ({}, {"accessModes": ["ReadWriteMany"]}, "access mode ReadWriteMany is not possible"),
-        ({}, {"volumeMode": "Block"}, "volumeMode Block is not possible"),
+        ({}, {"accessModes": ["ReadWriteMany"]}, "access mode ReadWriteMany is not supported"),
+        ({}, {"volumeMode": "Block"}, "volumeMode Block is not supported"),
         ({}, {"selector": {"matchLabels": {"a": "b"}}}, "claim Selector is not supported"),
-        ({}, {"dataSource": {"kind": "VolumeSnapshot", "name": "s"}}, "cannot be filled from a dataSource"),
+        ({}, {"dataSource": {"kind": "VolumeSnapshot", "name": "s"}}, "dataSource is not supported"),
     ],
 )
 def test_what_cannot_be_had_is_refused(of_class: dict[str, Any], of_claim: dict[str, Any], complaint: str) -> None:

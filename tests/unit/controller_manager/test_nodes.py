@@ -99,7 +99,7 @@ def test_a_range_is_free_again_when_its_node_is_gone() -> None:
 
 
 def test_a_range_that_cannot_be_cut_is_refused() -> None:
-    with pytest.raises(ValueError, match="cannot be cut"):
+    with pytest.raises(ValueError, match="cannot be split"):
         NodeIpamController(Caches().informers, "10.244.0.0/24", {4: 16})
 
 

@@ -95,7 +95,7 @@ async def test_addresses_are_followed_only_during_a_deletion() -> None:
     ranges = Ranges()
     body = ranges.put("a", "10.1.0.0/24", **LEAVING)
     await ranges.plan("a")
-    (task,) = [one for one in asyncio.all_tasks() if one.get_name() == "follow the addresses of Services"]
+    (task,) = [one for one in asyncio.all_tasks() if one.get_name() == "watch Service IPAddresses"]
     ranges.caches.drop(SERVICE_CIDRS, body)
     await ranges.plan("a")
     await asyncio.wait([task])

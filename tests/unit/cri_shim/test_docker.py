@@ -256,11 +256,11 @@ async def test_lists_of_images_at_the_same_time_do_not_disturb_each_other() -> N
 
 async def test_who_needs_docker_hears_that_it_does_not_answer(tmp_path: Path) -> None:
     """The kubelet puts the message into events of pods."""
-    wanted = f"Docker does not answer on {tmp_path}/none: No such file or directory"
+    wanted = f"Docker is not responding on {tmp_path}/none: No such file or directory"
     with pytest.raises(RpcError) as raised:
         await Docker(f"{tmp_path}/none").call("GET", "/info")
     assert raised.value.message == wanted
-    with pytest.raises(RpcError, match=f"{wanted}; start Docker, or name its socket in DOCKER_HOST"):
+    with pytest.raises(RpcError, match=f"{wanted}; start Docker, or set its socket in DOCKER_HOST"):
         await check_docker(f"{tmp_path}/none")
 
 

@@ -169,7 +169,7 @@ async def test_a_registry_without_tls_or_without_an_address() -> None:
 
     listening = await asyncio.start_server(refuse, "127.0.0.1", 0)
     name = f"127.0.0.1:{listening.sockets[0].getsockname()[1]}"
-    for place, advice in ((name, f"skiff up --registry-mirror docker.io=http://{name}"), ("x.invalid", "no address")):
+    for place, advice in ((name, f"skiff up --registry-mirror docker.io=http://{name}"), ("x.invalid", "DNS lookup")):
         client = RegistryClient(parse_reference("app:1"), None, (), mirrors={"docker.io": f"https://{place}/"})
         with pytest.raises(RegistryError, match=re.escape(advice)):
             await client.manifest("1")
@@ -183,7 +183,7 @@ async def test_a_token_service_that_is_busy_denies_nothing(server: SmallServer, 
     challenge = {"WWW-Authenticate": f'Bearer realm="http://{server.address}/token"'}
     server.handler = lambda path, headers: (code, {}, b"") if path.startswith("/token") else (401, challenge, b"")
     client = client_of(server)
-    with pytest.raises(RegistryError, match=f"answered {code}") as failed:
+    with pytest.raises(RegistryError, match=f"returned {code}") as failed:
         await client.manifest("1")
     await client.close()
     assert failed.value.denied == denied

@@ -140,7 +140,7 @@ def test_command_and_args_replace_entrypoint_and_cmd(command: list[str], args: l
 
 
 def test_a_container_without_any_command_is_refused() -> None:
-    with pytest.raises(ValueError, match="no command is given"):
+    with pytest.raises(ValueError, match="no command specified"):
         spec_of(cri.ContainerConfig(), image_config={})
 
 
@@ -335,7 +335,7 @@ def test_without_a_pause_container_a_pods_namespaces_are_files() -> None:
     assert spec["annotations"]["io.containerd.runc.v2.group"] == "c1", "it may outlive the pod's first container"
     assert "io.containerd.runc.v2.group" not in spec_of(config)["annotations"]
     config.linux.security_context.namespace_options.pid = cri.POD
-    with pytest.raises(ValueError, match="share processes"):
+    with pytest.raises(ValueError, match="pod's PID namespace"):
         spec_of(config, sandbox=sandbox)
 
 

@@ -207,10 +207,10 @@ def test_a_data_directory_is_made(
 @pytest.mark.parametrize(
     ("spoil", "flags", "sentence"),
     [
-        (lambda data: data[:9000] + b"!" + data[9001:], [], "is damaged: its checksum does not fit"),
-        (lambda data: data[:-600], [], "is no saved snapshot or an incomplete one"),
+        (lambda data: data[:9000] + b"!" + data[9001:], [], "is damaged: checksum mismatch"),
+        (lambda data: data[:-600], [], "is not a snapshot, or is truncated"),
         (lambda data: data[:-32], [], "has no checksum"),
-        (lambda data: bytes(8192) + hashlib.sha256(bytes(8192)).digest(), [], "holds no database of etcd"),
+        (lambda data: bytes(8192) + hashlib.sha256(bytes(8192)).digest(), [], "is not an etcd database"),
         (lambda data: data, ["--mark-compacted"], "go together"),
         (lambda data: data, ["--name=x", "--initial-cluster=a=http://localhost:1"], "does not name this member"),
     ],

@@ -112,4 +112,4 @@ async def test_a_thread_that_fails_ends_the_member(
     with pytest.raises(SystemExit):
         async with asyncio.timeout(SECONDS):
             await run(chosen, asyncio.Event())
-    assert "the thread for connections between members has failed" in capsys.readouterr().err
+    assert "the peer transport thread failed" in capsys.readouterr().err

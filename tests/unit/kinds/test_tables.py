@@ -423,7 +423,7 @@ def test_json_path(path: str, found: list[Any]) -> None:
 
 @pytest.mark.parametrize("path", ["spec", "....n", ".spec['size',]"])
 def test_json_path_refuses_nonsense(path: str) -> None:
-    with pytest.raises(ValueError, match="no JSONPath"):
+    with pytest.raises(ValueError, match="invalid JSONPath"):
         jsonpath.find(path, WIDGET)
 
 

@@ -315,7 +315,7 @@ def test_accepts_webhooks() -> None:
         (
             {"clientConfig": {"url": "https://a b/"}},
             [
-                "clientConfig.url: Required value: url must be a valid URL: a host has no blanks; desired format: "
+                "clientConfig.url: Required value: url must be a valid URL: invalid space in host name; desired format: "
                 "https://host[/path]"
             ],
         ),

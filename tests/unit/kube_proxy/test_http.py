@@ -362,7 +362,7 @@ async def test_no_document_is_blamed_while_haproxy_refuses_all_files(
     """As when the host is short of memory, or its libraries are being upgraded."""
 
     async def refuse(process: HaproxyProcess) -> None:
-        raise InvalidConfigError("haproxy refuses its files")
+        raise InvalidConfigError("haproxy rejects its configuration")
 
     outside.serve("web", "web")
     outside.publish(WEB)
@@ -507,7 +507,7 @@ async def test_what_the_last_worker_was_to_hear_does_not_stay_with_the_next(
 
 @pytest.mark.parametrize("value", ["a b", "a\nb", "a\tb", "a\x00", "x" * 10_000])
 def test_no_value_can_be_more_than_a_word(value: str) -> None:
-    with pytest.raises(ValueError, match="cannot stand"):
+    with pytest.raises(ValueError, match="not a valid token"):
         text(value)
 
 

@@ -164,7 +164,7 @@ async def test_a_half_closed_connection_is_given_up_at_once() -> None:
             assert await ask(client, "/answered") == (200, b"ok")
             await asyncio.sleep(0.01)
         assert server.connections == 2, "the first one is not used again"
-        with pytest.raises(httpx.RemoteProtocolError, match="closed the connection without an answer"):
+        with pytest.raises(httpx.RemoteProtocolError, match="closed the connection without a response"):
             await asyncio.wait_for(ask(client, patience=None), 10.0)
 
 
@@ -231,7 +231,7 @@ async def test_a_silent_server_fails_the_request_and_only_that() -> None:
     async with reached(script) as (_, url):
         client = ConnectionPool(url, None)
         assert await ask(client) == (200, b"ok")
-        with pytest.raises(httpx.ReadTimeout, match=r"said nothing for 0\.05 s"):
+        with pytest.raises(httpx.ReadTimeout, match=r"read timed out after 0\.05 s"):
             await ask(client, "/slow", patience=0.05)
         assert await ask(client) == (200, b"ok")
         assert await ask(client, "/slow", patience=None) == (200, b"ok")
@@ -444,7 +444,7 @@ async def test_a_host_that_accepts_no_connection_is_not_waited_for() -> None:
             one.setblocking(False)
             one.connect_ex(full.getsockname())
         client = ConnectionPool(f"http://127.0.0.1:{full.getsockname()[1]}", None, connect_seconds=lambda: 0.05)
-        with pytest.raises(httpx.ConnectTimeout, match="does not answer"):
+        with pytest.raises(httpx.ConnectTimeout, match="timed out"):
             await asyncio.wait_for(ask(client), 10.0)
 
 

@@ -337,7 +337,7 @@ async def test_watches_that_end_at_once_are_not_repeated_without_a_pause(
 
     def end(*_: object, **__: object) -> httpx.Response:
         if is_cut:
-            raise httpx.RemoteProtocolError("the server closed the connection without an answer")
+            raise httpx.RemoteProtocolError("the server closed the connection without a response")
         return httpx.Response(200)
 
     await informer.synced.wait()

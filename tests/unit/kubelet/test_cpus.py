@@ -44,7 +44,7 @@ def test_the_machine_and_what_is_reserved(tmp_path: Path, monkeypatch: pytest.Mo
     assert from_flags("static", (), "1500m", tmp_path) == CpuTopology(EIGHT, frozenset({0, 4}))
     assert from_flags("static", [1, 2, 7], "3", tmp_path) == CpuTopology(EIGHT, frozenset({1, 2, 7}))
     assert settings("--reserved-cpus=1-2,2,7", "--system-reserved=cpu=1,memory=1Gi").reserved["cpu"] == "3"
-    with pytest.raises(ValueError, match="static needs CPUs for the system"):
+    with pytest.raises(ValueError, match="static requires reserved CPUs"):
         from_flags("static", (), "0", tmp_path)
     with pytest.raises(ValueError, match="--reserved-cpus: this machine only has 0,1,2,3,4,5,6,7"):
         from_flags("static", [8], "1", tmp_path)

@@ -133,7 +133,7 @@ def test_flags_become_settings() -> None:
     assert (settings.hostname, settings.cert_dir, settings.cluster_dns) == ("node-1", Path("/r/pki"), ("10.96.0.10",))
     with pytest.raises(ValueError, match="--kubeconfig is required"):
         from_flags(flags().parse_or_raise([]), "host")
-    with pytest.raises(ValueError, match="belong together"):
+    with pytest.raises(ValueError, match="must be set together"):
         from_flags(flags().parse_or_raise(["--kubeconfig=/k", "--tls-cert-file=/c"]), "host")
 
 

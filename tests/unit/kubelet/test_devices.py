@@ -215,7 +215,7 @@ async def test_devices_that_are_being_given_back_are_prepared_anew(bench: Bench)
     await bench.claims.prepare(user("p"))
     releasing = asyncio.ensure_future(bench.claims.release("uid-p"))
     await asyncio.sleep(0)
-    with pytest.raises(ClaimError, match="giving its devices back"):
+    with pytest.raises(ClaimError, match="still being unprepared"):
         await bench.claims.prepare(user("q"))
     await releasing
     await bench.claims.prepare(user("q"))

@@ -35,7 +35,7 @@ def test_values_are_taken_literally(name: str, value: str, end: str) -> None:
 
 @pytest.mark.parametrize("line", ["A", "='x'", "A ='x'", "A=x", 'A="x"', "A='x", "A='x' y", "A='x'\"y\""])
 def test_a_line_in_another_form_is_named(line: str) -> None:
-    with pytest.raises(EnvFileError, match="line 2 is not like NAME='value'"):
+    with pytest.raises(EnvFileError, match="line 2 does not match NAME='value'"):
         read_variable(f"\n{line}\n", "B")
     assert read_variable(f"B='x'\n{line}\n", "B") == "x"
 

@@ -81,14 +81,14 @@ async def test_a_provider_that_fails_leaves_the_others(node: Node, caplog: pytes
     (node.folder / "config.json").write_text(json.dumps({"auths": logins, "credsStore": "pass"}))
     node.configure(env=[{"name": "ANSWER", "value": "missing"}])
     assert await node.passwords() == ["own"]
-    assert "it ended with 1: cat: missing" in caplog.text
+    assert "plugin exited with 1: cat: missing" in caplog.text
     assert await node.passwords("busybox") == []
     for wrong in ({"apiVersion": f"{V1}beta1"}, {"cacheKeyType": "x"}):
         node.answer("Image", "hidden", **wrong)
         node.configure()
         assert await node.passwords() == ["own"]
-    assert "it answered with apiVersion" in caplog.text
-    assert "did not answer with a CredentialProviderResponse" in caplog.text
+    assert "plugin returned apiVersion" in caplog.text
+    assert "did not return a CredentialProviderResponse" in caplog.text
     assert "hidden" not in caplog.text
 
 
@@ -116,7 +116,7 @@ async def test_a_provider_gets_a_token_of_accounts_that_ask_for_it(node: Node) -
 @pytest.mark.parametrize(
     ("change", "why"),
     [
-        ({"name": "none"}, "there is no program"),
+        ({"name": "none"}, "plugin executable not found"),
         ({"name": "../cloud"}, r"providers\[0\].name"),
         ({"matchImages": []}, r"providers\[0\].matchImages"),
         ({"apiVersion": "v1"}, "apiVersion must be one of credentialprovider.kubelet.k8s.io/v1,"),
@@ -128,7 +128,7 @@ async def test_a_provider_gets_a_token_of_accounts_that_ask_for_it(node: Node) -
 def test_a_wrong_configuration_is_refused(node: Node, change: dict[str, Any], why: str) -> None:
     with pytest.raises(ValueError, match=f"^--image-credential-provider-config: .*config.yaml: .*{why}"):
         node.configure(**change)
-    with pytest.raises(ValueError, match="--image-credential-provider-bin-dir belong together"):
+    with pytest.raises(ValueError, match="--image-credential-provider-bin-dir must be set together"):
         from_flags("", str(node.folder))
 
 

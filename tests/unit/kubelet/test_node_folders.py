@@ -121,7 +121,7 @@ async def test_what_was_never_given_to_anybody_goes_only_if_it_is_empty(bench: B
 async def test_a_node_that_cannot_says_why(bench: Bench) -> None:
     bench.folders.place.parent.mkdir(parents=True)
     bench.folders.place.write_text("a file in its place")
-    assert await bench.ask(MAKE) == local_path_volumes.failed("cannot make a folder for the volume: File exists")
+    assert await bench.ask(MAKE) == local_path_volumes.failed("cannot create the volume directory: File exists")
 
 
 @pytest.mark.parametrize("name", ["..", "other", "pvc-1.x", "pvc-", "pvc-A", "pvc-1/../..", "pvc-1\n"])

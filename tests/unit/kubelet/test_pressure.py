@@ -56,10 +56,10 @@ def test_flags() -> None:
     ("hard", "soft", "complaint"),
     [
         ("nodefs.available", "", "--eviction-hard: 'nodefs.available' is not of the form signal<amount"),
-        ("disk<1Gi", "", "--eviction-hard: 'disk' is no signal; there are memory.available"),
-        ("nodefs.available<much", "", "'much' is neither a quantity nor per cent"),
+        ("disk<1Gi", "", "--eviction-hard: 'disk' is not a valid eviction signal; supported: memory.available"),
+        ("nodefs.available<much", "", "'much' is neither a quantity nor a percentage"),
         ("nodefs.available<101%", "", "'101%' is neither"),
-        ("", "nodefs.available<1Gi", "nodefs.available needs a time in --eviction-soft-grace-period"),
+        ("", "nodefs.available<1Gi", "nodefs.available requires a grace period in --eviction-soft-grace-period"),
     ],
 )
 def test_flags_that_cannot_be_meant(hard: str, soft: str, complaint: str) -> None:

@@ -36,7 +36,7 @@ def test_flags_and_the_machine(tmp_path: Path) -> None:
     closest = from_flags("best-effort", "container", {"prefer-closest-numa-nodes": "true"}, tmp_path)
     assert closest == TopologyManager("best-effort", nodes=0x101, distances={0: {0: 10, 8: 20}, 8: {0: 20, 8: 10}})
     for options in ({"closest": "true"}, {"prefer-closest-numa-nodes": "yes"}, {"max-allowable-numa-nodes": "7"}):
-        with pytest.raises(ValueError, match=r"^--topology-manager-policy-options: known are"):
+        with pytest.raises(ValueError, match=r"^--topology-manager-policy-options: supports"):
             from_flags("restricted", "pod", options, tmp_path)
     for node in range(9):
         (tmp_path / f"node{node}").mkdir(exist_ok=True)

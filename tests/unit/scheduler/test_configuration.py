@@ -261,8 +261,8 @@ def test_the_node_with_the_fewest_wanted_pods_scores_0(file: Path) -> None:
         ("foo: 1", 'unknown field "foo"'),
         ("profiles: [{schedulerName: a}, {schedulerName: a}]", r"profiles\[1\]: Duplicate value"),
         ("profiles: [{schedulerName: a}, {}]", r"profiles\[1\].schedulerName: Required value"),
-        ("profiles: [{plugins: {score: {enabled: [{name: Foo}]}}}]", "plugins.score: there is no plugin Foo for it"),
-        ("profiles: [{plugins: {score: {enabled: [{name: NodeName}]}}}]", "there is no plugin NodeName for it"),
+        ("profiles: [{plugins: {score: {enabled: [{name: Foo}]}}}]", "plugins.score: plugin Foo does not exist"),
+        ("profiles: [{plugins: {score: {enabled: [{name: NodeName}]}}}]", "plugin NodeName does not exist"),
         (
             "profiles: [{plugins: {score: {enabled: [{name: ImageLocality, weight: -1}]}}}]",
             r"enabled\[0\].weight: Invalid",

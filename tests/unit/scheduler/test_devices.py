@@ -240,7 +240,7 @@ async def test_dear_selectors_hold_others_up_only_once(lab: Lab, monkeypatch: py
     dear = f"{ten}.all(a, {ten}.all(b, {ten}.all(c, {ten}.all(d, a + b + c + d >= 0))))"
     lab.claim("dear", exactly("r", selectors=[cel(dear)]))
     assert await lab.pod("p", "dear") == ""
-    assert "the selectors of devices cost too much" in lab.world.cluster.conditions["p"]
+    assert "device selectors exceed the CEL cost limit" in lab.world.cluster.conditions["p"]
 
 
 async def test_compiling_selectors_costs_as_well(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -248,7 +248,7 @@ async def test_compiling_selectors_costs_as_well(lab: Lab, monkeypatch: pytest.M
     monkeypatch.setattr(dynamic_resources, "MAX_COST", 50_000)
     lab.claim("long", exactly("r", selectors=[cel(f"{number} > 0{' && true' * 200}") for number in range(1, 11)]))
     assert await lab.pod("p", "long") == ""
-    assert "the selectors of devices cost too much" in lab.world.cluster.conditions["p"]
+    assert "device selectors exceed the CEL cost limit" in lab.world.cluster.conditions["p"]
     assert any([await lab.pod(f"q{number}", "long") for number in range(10)])
 
 

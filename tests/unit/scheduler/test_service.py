@@ -223,12 +223,12 @@ async def test_an_error_in_a_plugin_keeps_only_its_pod_waiting(world: World, mon
             raise KeyError("odd")
         return real(pod, *more)
 
-    monkeypatch.setattr("scheduler.service.decide", judge)
+    monkeypatch.setattr("scheduler.service.schedule_pod", judge)
     for name in ("odd", *(f"p{n}" for n in range(MAX_WRITING))):
         world.service.on_pod(None, make_pod(name, cpu="1m"))
     await world.settle()
     assert len(world.cluster.bound) == MAX_WRITING
-    assert ("odd", "FailedScheduling", "the scheduler failed, its log says why") in world.cluster.events
+    assert ("odd", "FailedScheduling", "internal scheduler error; see the scheduler's log") in world.cluster.events
     monkeypatch.undo()
     await world.settle(1.0)
     assert world.cluster.bound["odd"] == "a"

@@ -97,7 +97,7 @@ def test_what_has_no_effect_is_named_once(files: tuple[Path, Path], capsys: pyte
     ("text", "complaint"),
     [
         ("maxPods: many", "maxPods: Invalid value"),
-        ("healthPort: many", "--health-port: 'many' is not a whole number"),
+        ("healthPort: many", "--health-port: 'many' is not an integer"),
         ("kind: Other", "no kind"),
         ("{", "error converting YAML to JSON"),
     ],

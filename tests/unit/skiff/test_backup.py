@@ -100,7 +100,7 @@ def test_a_damaged_file_is_refused_and_nothing_is_left(
 @pytest.mark.parametrize("name", ["pki/../../outside", "/outside", "pki", "pki//x", "kubelet/x", "../outside"])
 def test_no_file_leaves_its_place(tmp_path: Path, name: str) -> None:
     (tmp_path / "new").mkdir()
-    with pytest.raises(ArchiveError, match="no part of a backup"):
+    with pytest.raises(ArchiveError, match="unexpected file"):
         archive.unpack(crafted(tmp_path / "made", tarfile.TarInfo(name)), tmp_path / "new")
     assert not (tmp_path / "outside").exists()
     assert not list((tmp_path / "new").iterdir())
@@ -110,7 +110,7 @@ def test_no_file_leaves_its_place(tmp_path: Path, name: str) -> None:
 def test_only_plain_files_are_taken(tmp_path: Path, kind: bytes) -> None:
     entry = tarfile.TarInfo("pki/ca.key")
     entry.type, entry.linkname = kind, "cluster.json"
-    with pytest.raises(ArchiveError, match="no part of a backup"):
+    with pytest.raises(ArchiveError, match="unexpected file"):
         archive.unpack(crafted(tmp_path / "made", entry), tmp_path / "new")
 
 

@@ -45,7 +45,7 @@ def test_services_get_the_new_certificates_although_the_apiserver_does_not_answe
             status.note(layout.status, status.ClusterStatus(supervisor_pid=1, started=0, processes=[process]))
             done = CliRunner().invoke(root, ["certs", "renew", "--due", f"--state-dir={tmp_path}"])
             assert done.exit_code == 0
-            assert "Started again with theirs: scheduler" in done.stdout
+            assert "Restarted with new certificates: scheduler" in done.stdout
             assert scheduler.wait(60) == -signal.SIGTERM
             new, theirs = (user_kubeconfig.read(path) or {} for path in (layout.admin_kubeconfig, context))
             assert theirs["users"] == new["users"] != admin["users"], "kubectl goes on, too"

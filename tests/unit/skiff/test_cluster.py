@@ -44,12 +44,12 @@ def layout() -> Iterator[Layout]:
         ({"service_cidr": "10.96.0.0"}, "--service-cidr"),
         ({"service_cidr": "10.244.0.0/20"}, "overlaps"),
         ({"pod_cidr": "10.244.0.0/28"}, "--pod-cidr"),
-        ({"service_cidr": "fd00::/112"}, "--pod-cidr: give ranges of the same IP families"),
-        ({"service_cidr": "10.96.0.0/16,10.97.0.0/16"}, "more than one range of an IP family"),
+        ({"service_cidr": "fd00::/112"}, "--pod-cidr: must have the same IP families"),
+        ({"service_cidr": "10.96.0.0/16,10.97.0.0/16"}, "more than one CIDR per IP family"),
         ({"service_cidr": "fd00:1::/56", "pod_cidr": "fd00:2::/56"}, "--service-cidr: .* use a /64 or smaller"),
-        ({"service_cidr": "fd00:1::/112", "pod_cidr": "fd00:2::/120"}, "cannot be cut into a /128"),
-        ({"registry_mirrors": {"docker.io": "mirror"}}, "--registry-mirror: 'docker.io=mirror' is not like"),
-        ({"registry_mirrors": {"docker.io": ""}}, "--registry-mirror: 'docker.io' is not like"),
+        ({"service_cidr": "fd00:1::/112", "pod_cidr": "fd00:2::/120"}, "cannot be split into /128"),
+        ({"registry_mirrors": {"docker.io": "mirror"}}, "--registry-mirror: 'docker.io=mirror' must look like"),
+        ({"registry_mirrors": {"docker.io": ""}}, "--registry-mirror: 'docker.io' must look like"),
         (
             {"registry_mirrors": {"docker.io": "http://m"}, "container_runtime": "containerd"},
             "--registry-mirror: containerd's own plugin",
@@ -92,7 +92,7 @@ def test_a_further_mirror_leaves_the_others() -> None:
     both = merge(wanted(registry_mirrors={"docker.io": "https://m"}), {"quay.io": "http://q"})
     assert both.registry_mirrors == {"docker.io": "https://m", "quay.io": "http://q"}
     assert merge(both, {"docker.io": ""}).registry_mirrors == {"quay.io": "http://q"}
-    with pytest.raises(SettingsError, match=r"'ghcr\.io' is not like"):
+    with pytest.raises(SettingsError, match=r"'ghcr\.io' must look like"):
         merge(both, {"ghcr.io": ""})
 
 
@@ -142,13 +142,13 @@ def test_some_lists_of_the_user_replace_ours() -> None:
     ("entry", "sentence"),
     [
         ("scheduler.no-such=1", "scheduler: --no-such: unknown flag"),
-        ("scheduler.v=high", "scheduler: --v: 'high' is not a whole number"),
+        ("scheduler.v=high", "scheduler: --v: 'high' is not an integer"),
         ("scheduler.config=CHANGELOG.md", "scheduler: --config: CHANGELOG.md: No such file"),  # services run elsewhere
         ("scheduler.leader-elect-lease-duration=1s", "scheduler: --leader-elect-lease-duration must be longer"),
-        ("kubelet.cpu-manager-policy=static", "kubelet: --cpu-manager-policy: static needs CPUs for the system"),
+        ("kubelet.cpu-manager-policy=static", "kubelet: --cpu-manager-policy: static requires reserved CPUs"),
         ("cri_shim.runtime-handlers=crun=/no/crun", "cri_shim: --runtime-handlers: there is no program '/no/crun'"),
-        ("shceduler.v=1", "there is no component 'shceduler'; there are: etcd, apiserver"),
-        ("v=1", "'v=1' is not like apiserver"),
+        ("shceduler.v=1", "unknown component 'shceduler'; choose from: etcd, apiserver"),
+        ("v=1", "'v=1' must look like apiserver"),
     ],
 )
 def test_flags_that_a_service_does_not_take_are_refused(entry: str, sentence: str) -> None:
@@ -242,7 +242,7 @@ def test_a_missing_file_makes_no_new_authority_and_no_new_token_key(layout: Layo
     (layout.pki / "sa.pub").unlink()
     assert certificates.ensure(wanted(), layout, ManualClock(NOW)) == []
     (layout.pki / "ca.key").unlink()
-    with pytest.raises(SettingsError, match=r"pki/ca\.key.*put back a copy"):
+    with pytest.raises(SettingsError, match=r"pki/ca\.key.*restore the file"):
         certificates.ensure(wanted(), layout, ManualClock(NOW))
     assert [(layout.pki / name).read_bytes() for name in ("ca.crt", "sa.key")] == before
 
@@ -283,7 +283,7 @@ def test_the_keys_of_a_file_that_is_not_named_any_more_stay_in_use(layout: Layou
     encryption.take_over(layout, wanted())
     assert [file.with_suffix(f".earlier-{number}").read_bytes() for number in (1, 2)] == [first, b"keys"]
     own.unlink()
-    with pytest.raises(SettingsError, match=r"own\.yaml .* cannot be read: No such file"):
+    with pytest.raises(SettingsError, match=r"own\.yaml to copy its keys .*: No such file"):
         encryption.take_over(layout, wanted())
 
 

@@ -40,7 +40,7 @@ def test_without_a_yes_nothing_is_deleted(
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     done = CliRunner().invoke(root, [*command, f"--state-dir={layout.state}"], input=answer)
     assert done.exit_code == 1
-    assert "the data of pods: 1 volume" in done.output
+    assert "volume data: 1 volume" in done.output
     assert "nothing was deleted" in done.output
     assert settings.load(layout.settings) is not None
 

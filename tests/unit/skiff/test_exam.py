@@ -38,11 +38,11 @@ def test_the_log_becomes_commands_with_what_took_long_and_several_tries() -> Non
     ]
     told = report({"quiet-shop": 4, "one-name": 6}, {"quiet-shop": [], "one-name": ["A Service."]}, log, 490.0)
     assert told.splitlines() == [
-        "4 of 10 points: 40 %. CKA and CKAD ask for 66 %.",
+        "4 of 10 points: 40 %. CKA and CKAD require 66 %.",
         "",
         "✓  1  Repair: a Service that leads nowhere: 4 points, in 0:07:00",
         "      0:00:10  looked at pods, events",
-        "      0:00:20  patch services: refused (422)",
+        "      0:00:20  patch services: rejected (422)",
         "      0:06:30  service/shop: spec.selector.app: shopp → shap",
         "      0:06:40  service/shop: spec.selector.app: shap → shop",
         "      2 tries: service/shop",

@@ -48,7 +48,7 @@ def test_a_cluster_in_good_health(layout: Layout) -> None:
 
 
 def test_a_clock_that_went_back_is_named_and_what_was_issued_ahead_of_time_is_renewed(layout: Layout) -> None:
-    assert wrong(layout, NOW - 2 * DAY) == {"clock": "24.0 h before certificates begin"}
+    assert wrong(layout, NOW - 2 * DAY) == {"clock": "24.0 h before certificates are valid"}
     # The clock was ahead for days, when the certificates were renewed but not when the authorities were made.
     ahead, back = ManualClock(NOW + 320 * DAY), ManualClock(NOW + 318 * DAY)
     certificates.ensure(WANTED, layout, ahead)
@@ -80,7 +80,7 @@ def test_the_end_of_an_authority_is_told_a_year_ahead(layout: Layout) -> None:
 
 def test_what_the_host_lacks_is_named(layout: Layout, monkeypatch: pytest.MonkeyPatch) -> None:
     moved = msgspec.structs.replace(WANTED, node_ip="198.51.100.7")
-    assert "no longer has 198.51.100.7" in wrong(layout, wanted=moved)["address of this node"]
+    assert "no longer has 198.51.100.7" in wrong(layout, wanted=moved)["node IP"]
     with socket.create_server(("0.0.0.0", 0)) as other:
         port = other.getsockname()[1]
         busy = msgspec.structs.replace(WANTED, ports=msgspec.structs.replace(FREE, apiserver=port))
@@ -95,7 +95,7 @@ async def test_a_worker_that_was_off_for_too_long_is_told_how_it_comes_back(layo
     own = layout.kubelet / "pki" / certificate_files.CLIENT
     own.parent.mkdir(parents=True)
     certificate_files.write(own, long_ago.issue("system:node:a", ("system:nodes",)))
-    assert wrong(layout, wanted=worker)["identity of this node"] == "its certificate has expired"
+    assert wrong(layout, wanted=worker)["node credentials"] == "its certificate has expired"
     with pytest.raises(SettingsError, match="has expired; run `skiff token create --node-name "):
         await post_start.renew_worker(worker, layout, ManualClock(NOW))
     layout.kubeconfigs.joinpath(worker_certificates.BOOTSTRAP).touch()
@@ -115,4 +115,4 @@ def test_a_damaged_certificate_is_named(
     done = CliRunner().invoke(root, [*command.split(), f"--state-dir={layout.state}"], catch_exceptions=False)
     assert done.exit_code == 1
     assert f"{layout.state / name} is damaged" in done.output
-    assert command != "doctor" or "address of this node" in done.output, "the other checks go on"
+    assert command != "doctor" or "node IP" in done.output, "the other checks go on"

@@ -54,11 +54,11 @@ def test_a_cluster_keeps_its_address_while_the_host_has_it_and_moves_with_the_ho
     assert address("127.0.0.2", here) == "127.0.0.2"
     with pytest.raises(SettingsError, match=f"--node-ip: this host has no address {elsewhere}"):
         address(elsewhere, here)
-    with pytest.raises(SettingsError, match="--node-ip: ::1 fits none of the pods' ranges"):
+    with pytest.raises(SettingsError, match="--node-ip: ::1 does not match the IP families"):
         address("::1", here)
     two = ClusterSettings(node_name="n", service_cidr="fd00:1::/112", pod_cidr="fd00:2::/56,10.244.0.0/16")
     assert node_ip.select(two, f"{here},::1").node_ips == ("::1", here)
-    with pytest.raises(SettingsError, match="this host has no IPv6 address but loopback"):
+    with pytest.raises(SettingsError, match="this host has no IPv6 address other than loopback"):
         node_ip.select(two, here)
     monkeypatch.setattr(preflight, "primary_ip", lambda *_: None)
     assert address("", elsewhere) == elsewhere, "a laptop without a network"

@@ -98,7 +98,7 @@ def test_the_authority_of_the_right_hash_is_trusted(authority: CertificateAuthor
 
 def test_another_authority_is_not(authority: CertificateAuthority) -> None:
     shown = manifests.cluster_info(CertificateAuthority.create("kubernetes").certificate_pem.decode(), SERVER)
-    with pytest.raises(SettingsError, match=r"--ca-hash: .* nothing was sent to it"):
+    with pytest.raises(SettingsError, match=r"--ca-hash: .* no credentials were sent"):
         token_discovery.verified_ca(shown, invited(authority))
 
 
@@ -129,7 +129,7 @@ async def test_cluster_info_has_to_be_signed_with_the_token(
 
 @pytest.mark.parametrize("data", [{}, {"kubeconfig": "]["}, {"kubeconfig": "clusters: []"}])
 def test_a_cluster_info_without_authority_is_refused(authority: CertificateAuthority, data: dict[str, str]) -> None:
-    with pytest.raises(SettingsError, match="names no CA"):
+    with pytest.raises(SettingsError, match="contains no CA"):
         token_discovery.verified_ca({"data": data}, invited(authority))
 
 
@@ -261,7 +261,7 @@ async def test_a_worker_follows_its_control_plane_to_another_address_only_with_p
     for name in token_discovery.FILES:
         write_private(layout.kubeconfigs / name, certificates.kubeconfig(SERVER, authority.certificate_pem, pair))
     worker = ClusterSettings(node_name="w", node_ip="10.0.0.2", role="worker", server=SERVER)
-    with pytest.raises(SettingsError, match=f"belongs to {SERVER}, and what responds at https://127.0.0.1:1 is not"):
+    with pytest.raises(SettingsError, match=f"belongs to {SERVER}, and https://127.0.0.1:1 is not"):
         await token_discovery.follow(worker, layout, "https://127.0.0.1:1", QuickClock())
     assert {KubeConfig.load(layout.kubeconfigs / name).server for name in token_discovery.FILES} == {SERVER}
     token_discovery.lead(layout.kubeconfigs / "kubelet.conf", "https://10.0.0.9:6443")

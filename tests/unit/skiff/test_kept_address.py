@@ -89,11 +89,11 @@ def test_a_container_that_may_not_keep_it_says_so_once(
     places: tuple[Place, Place], monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     host, _ = places
-    with pytest.raises(SettingsError, match=r"cannot keep it: .*192\.0\.2\.300"):
+    with pytest.raises(SettingsError, match=r"cannot add it to the loopback interface: .*192\.0\.2\.300"):
         host.do(lambda: fallback_address.settle("192.0.2.300"))
     monkeypatch.setattr(fallback_address, "ARP_IGNORE", Path("/proc/sys/not-there"))
     host.do(lambda: asyncio.run(fallback_address.keep(["198.51.100.7"], ManualClock())))
-    assert [record.getMessage() for record in caplog.records if "cannot keep it" in record.getMessage()]
+    assert [record.getMessage() for record in caplog.records if "cannot add it to the loopback interface" in record.getMessage()]
     assert not host.do(lambda: has_address("198.51.100.7")), "others would be told that it is here"
 
 

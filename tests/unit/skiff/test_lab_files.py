@@ -87,7 +87,7 @@ def test_the_base_carries_what_the_image_would_install() -> None:
 
 @pytest.mark.parametrize(
     ("arguments", "sentence"),
-    [(["up", "huge"], "there is no lab 'huge'"), (["sideways", "small"], "usage: compose.sh")],
+    [(["up", "huge"], "unknown lab 'huge'"), (["sideways", "small"], "usage: compose.sh")],
 )
 def test_the_script_refuses_what_it_does_not_know(arguments: list[str], sentence: str) -> None:
     refused = subprocess.run([SCRIPT, *arguments], capture_output=True, text=True, check=False)

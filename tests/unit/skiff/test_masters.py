@@ -56,9 +56,9 @@ def test_the_stored_keys_open_with_their_key_and_token_only(keys: SharedKeys) ->
     assert "PRIVATE KEY" not in str(secret)
     assert "PRIVATE KEY" not in repr(keys)
     for wrong_key, token in ((shared_keys.draw_key(), TOKEN), (key, "ghijkl")):
-        with pytest.raises(SettingsError, match="--certificate-key: it does not open"):
+        with pytest.raises(SettingsError, match="--certificate-key: cannot decrypt"):
             shared_keys.unseal(secret, wrong_key, token)
-    with pytest.raises(SettingsError, match="holds no keys"):
+    with pytest.raises(SettingsError, match="contains no control-plane keys"):
         shared_keys.unseal({"data": {}}, key, TOKEN)
     with pytest.raises(SettingsError, match="lack"):
         shared_keys.unseal(stored(SharedKeys(files={}, apiserver_port=1), key), key, TOKEN)

@@ -37,7 +37,7 @@ def test_they_last_as_long_as_their_authority_and_are_kept_meanwhile(tmp_path: P
 def test_an_authority_without_its_key_is_not_replaced(tmp_path: Path) -> None:
     external_etcd.make(tmp_path, MEMBERS, ManualClock(NOW))
     (tmp_path / "ca.key").unlink()
-    with pytest.raises(SettingsError, match=r"ca\.key.*put back a copy"):
+    with pytest.raises(SettingsError, match=r"ca\.key.*restore the file"):
         external_etcd.make(tmp_path, MEMBERS, ManualClock(NOW))
 
 
@@ -54,7 +54,7 @@ def test_those_of_one_year_are_renewed_for_masters_too_as_doctor_says(tmp_path: 
         found = health.inspect_cluster(WANTED, layout, late)
         return [each.advice for each in found if each.subject == "certificates" and not each.ok]
 
-    assert [each.partition(",")[0] for each in advice()] == ["run `skiff certs store` with its FOLDER"]
+    assert [each.partition(",")[0] for each in advice()] == ["run `skiff certs store` with its DIRECTORY"]
     assert names(external_etcd.make(folder, MEMBERS, late), folder) == ["client.crt"]
     external_etcd.keep(layout, folder)
     assert advice() == []

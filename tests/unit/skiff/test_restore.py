@@ -203,7 +203,7 @@ def test_an_interrupted_move_of_volumes_resumes(template: Path, tmp_path: Path, 
 
 def test_volumes_do_not_move_among_other_files(node: Layout, tmp_path: Path) -> None:
     assert "is not empty" in skiff(node, "volumes", "move", tmp_path, code=1).output
-    assert "inside the present" in skiff(node, "volumes", "move", node.default_volumes / "x", code=1).output
+    assert "inside the current" in skiff(node, "volumes", "move", node.default_volumes / "x", code=1).output
 
 
 def test_other_files_on_the_datastores_disk_stay(node: Layout, saved: Path) -> None:

@@ -67,7 +67,7 @@ async def test_what_is_needed_starts_first_and_what_dies_comes_back(layout: Layo
     os.kill(old, signal.SIGKILL)
     await until(lambda: state(layout, "server").pid not in (0, old) and state(layout, "server").state == "ready")
     assert state(layout, "server").restarts == 1
-    assert state(layout, "server").last_exit == "was ended by SIGKILL"
+    assert state(layout, "server").last_exit == "was killed by SIGKILL"
     running.stop()
     await task
     assert state(layout, "server").state == "stopped"
@@ -110,7 +110,7 @@ async def test_a_new_supervisor_adopts_what_the_killed_one_left(layout: Layout) 
     other = asyncio.ensure_future(second.run())
     await until(lambda: second._by_name["server"].state == "ready")
     found = second._by_name["server"]
-    assert (found.pid, found.since, found.restarts, found.last_exit) == (pid, known.since, 1, "was ended by SIGKILL")
+    assert (found.pid, found.since, found.restarts, found.last_exit) == (pid, known.since, 1, "was killed by SIGKILL")
     second.stop()
     await other
     assert not status.is_running(pid, list(SLEEP))
@@ -214,7 +214,7 @@ sys.exit(code)
     running = supervisor(layout, Process("server", (sys.executable, "-c", source), Probe()))
     task = asyncio.ensure_future(running.run())
     await until(lambda: layout.status.exists() and state(layout, "server").restarts > 0)
-    unexpected = "exited with code 1: the service ends because of an error it did not expect: KeyError: 'spec'"
+    unexpected = "exited with code 1: exiting after an unhandled exception: KeyError: 'spec'"
     assert state(layout, "server").last_exit == unexpected
     running.stop()
     await task
@@ -262,7 +262,7 @@ def test_a_supervisor_goes_on_if_the_next_one_cannot_begin(layout: Layout, caplo
     handler = signal.getsignal(signal.SIGHUP)
     execute_next(layout)
     assert signal.getsignal(signal.SIGHUP) == handler
-    assert "/removed/bin/python cannot follow as supervisor (No such file or directory)" in caplog.text
+    assert "cannot exec the new supervisor /removed/bin/python (No such file or directory)" in caplog.text
 
 
 async def test_a_supervisor_whose_python_is_gone_is_not_waited_for(layout: Layout) -> None:
@@ -304,7 +304,7 @@ async def test_a_supervisor_that_does_not_give_way_ends_the_command(
     await stubborn.stdout.readline()
     monkeypatch.setattr(launch, "supervisor_pid", lambda _: stubborn.pid)
     try:
-        with pytest.raises(SettingsError, match="no new supervisor has begun in time"):
+        with pytest.raises(SettingsError, match="timed out waiting for the new supervisor"):
             await launch.replace_supervisor(layout, QuickClock())
     finally:
         stubborn.kill()
@@ -327,7 +327,7 @@ def test_delays_grow_to_half_a_minute() -> None:
 
 def test_ends_are_described() -> None:
     assert describe_exit(3) == "exited with code 3"
-    assert describe_exit(-15) == "was ended by SIGTERM"
+    assert describe_exit(-15) == "was killed by SIGTERM"
 
 
 def test_a_reused_pid_is_not_ours() -> None:

@@ -86,7 +86,7 @@ async def test_all_go_back_if_one_does_not_get_ready(layout: Layout, monkeypatch
 
     async def earlier_returns() -> None:
         """The earlier supervisor has the earlier plan; here it is the same program."""
-        while not any("going back" in line for line in said):  # noqa: ASYNC110 - another task says it
+        while not any("rolling back" in line for line in said):  # noqa: ASYNC110 - another task says it
             await asyncio.sleep(0.01)
         monkeypatch.setattr(launch, "BEGIN_SECONDS", 0.0)  # this host is busy
         (layout.state / "plan.json").write_text(plan_of_the_earlier_version)

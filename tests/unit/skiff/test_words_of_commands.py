@@ -26,12 +26,12 @@ def said(*words: str) -> str:
 
 
 def test_near_names() -> None:
-    assert "there is no command 'statsu'; did you mean status" in said("statsu")
+    assert "unknown command 'statsu'; did you mean status" in said("statsu")
     assert "did you mean" not in said("frobnicate")
 
 
 def test_a_missing_dockerfile(tmp_path: Path) -> None:
-    assert f"there is no Dockerfile in {tmp_path}; name another file with -f" in said(
+    assert f"there is no Dockerfile in {tmp_path}; pass one with -f" in said(
         "image", "build", "-t", "app:1", str(tmp_path), f"--state-dir={tmp_path}"
     )
 
@@ -39,7 +39,7 @@ def test_a_missing_dockerfile(tmp_path: Path) -> None:
 def test_ordinary_users_learn_whether_there_is_a_cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "access", lambda _path, mode: mode == os.X_OK)  # as /var/lib answers them
     missing = tmp_path / "skiff"
-    assert f"there is no cluster in {missing}; `skiff up` makes one" in said("status", f"--state-dir={missing}")
+    assert f"there is no cluster in {missing}; `skiff up` creates one" in said("status", f"--state-dir={missing}")
     assert f"making {missing} needs root; run `sudo" in said("restore", __file__, f"--state-dir={missing}")
     assert f"the cluster in {tmp_path} belongs to root; run `sudo" in said("status", f"--state-dir={tmp_path}")
 
@@ -118,7 +118,7 @@ def test_missing_programs_are_named_with_their_packages(monkeypatch: pytest.Monk
 def test_status_says_what_is_wrong_with_the_store() -> None:
     assert leaders.etcd_remark(3, [], []) == "members: 3"
     assert leaders.etcd_remark(3, ["m1"], []) == "members: 3; no response from m1"
-    assert "full: delete what is not needed" in leaders.etcd_remark(1, [], ["memberID:7 alarm:NOSPACE "])
+    assert "full (NOSPACE): delete unneeded objects" in leaders.etcd_remark(1, [], ["memberID:7 alarm:NOSPACE "])
 
 
 def unexplained(command: click.Command, context: click.Context) -> Iterator[str]:

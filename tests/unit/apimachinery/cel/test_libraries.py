@@ -109,7 +109,7 @@ def test_true(text: str) -> None:
         ("semver('1.0')", '"1.0" is not a semantic version such as 1.2.3-alpha.1+build'),
         ("ip('x')", 'IP Address "x" parse error during conversion from string'),
         ("ip('::ffff:1.2.3.4')", 'IPv4-mapped IPv6 address "::ffff:1.2.3.4" is not allowed'),
-        ("url('x')", 'URL parse error during conversion from string: it is neither an absolute URL nor an absolute path'),
+        ("url('x')", 'URL parse error during conversion from string: must be an absolute URL or an absolute path'),
         ("'a'.find(string('('))", "Illegal regex: error parsing regexp: missing ): ("),
         ("'a'.matches(string('(?=a)'))", "error parsing regexp: invalid perl operator: (?="),
     ],

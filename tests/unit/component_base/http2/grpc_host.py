@@ -125,7 +125,7 @@ def _unary(call: Callable[..., Any] | None, method: MethodDescriptor) -> Callabl
             raise
         except Exception:  # the request boundary
             log.exception("%s failed", rpc.method_path(method))
-            await context.abort(_STATUS[Code.INTERNAL], f"{method.name} failed; the server's log says why")
+            await context.abort(_STATUS[Code.INTERNAL], f"{method.name} failed; see the server log")
 
     return serve
 
@@ -144,7 +144,7 @@ def _streaming(call: Callable[..., Any] | None, method: MethodDescriptor) -> Cal
             raise
         except Exception:  # the request boundary
             log.exception("%s failed", rpc.method_path(method))
-            await context.abort(_STATUS[Code.INTERNAL], f"{method.name} failed; the server's log says why")
+            await context.abort(_STATUS[Code.INTERNAL], f"{method.name} failed; see the server log")
         finally:
             await responses.aclose()
 

@@ -48,7 +48,7 @@ async def test_nothing_is_left_of_a_call_that_a_proxy_answers_with_a_page(client
     call, _ = client.open(b"")
     client.data_received(frame(HEADERS, END_HEADERS, call.id, hpack.encode(((":status", "502"),))))
     client.data_received(frame(DATA, END_STREAM, call.id, b"<html>Bad Gateway</html>"))
-    assert call.status == (Code.UNAVAILABLE, "the peer answered with HTTP status 502, not with gRPC")
+    assert call.status == (Code.UNAVAILABLE, "unexpected HTTP status 502 instead of a gRPC response")
     assert not client.streams
 
 

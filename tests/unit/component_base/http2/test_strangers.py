@@ -153,7 +153,7 @@ def test_a_peer_that_sends_more_than_it_may_is_left() -> None:
             sent += len(message)
             assert sent < 8 << 20
         assert sent > 4 << 20
-        assert wire.written.endswith(b"more was sent than the window allows")
+        assert wire.written.endswith(b"flow-control window exceeded")
         connection.connection_lost(None)
         await asyncio.sleep(0)
 

@@ -94,7 +94,7 @@ def test_without_room_on_the_disk_values_stay_in_memory(
     for number in range(100):
         client.put(b"%03d" % number, value(number))
     assert [kv.value for kv in client.range(b"0", b"1").kvs] == [value(number) for number in range(100)]
-    assert "older values stay in memory" in caplog.text
+    assert "keeping values in memory" in caplog.text
     assert not shelf.held
 
 

@@ -149,8 +149,8 @@ def test_the_flag(capsys: pytest.CaptureFixture[str]) -> None:
         ("jwt,sign-method=RS256,sign-method=ES256", "twice"),
         ("jwt,sign-method", "not of the form"),
         ("jwt,sign-method=RS256,ttl=soon", "ttl"),
-        ("jwt,sign-methods=RS256", "no option of jwt"),
-        ("paseto", "no kind of token"),
+        ("jwt,sign-methods=RS256", "not a jwt option"),
+        ("paseto", "not a token type"),
     ):
         with pytest.raises(SystemExit):
             settings.parse([f"--auth-token={text}"])

@@ -15,7 +15,7 @@ WEB = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"
     ("flags", "spec"),
     [
         ({}, {}),
-        ({"fewest": 2}, {"minReplicas": 2}),
+        ({"min_replicas": 2}, {"minReplicas": 2}),
         ({"cpu": "50%"}, {"metrics": [("cpu", {"type": "Utilization", "averageUtilization": 50})]}),
         ({"cpu": "500"}, {"metrics": [("cpu", {"type": "AverageValue", "averageValue": "500m"})]}),
         (
@@ -30,7 +30,7 @@ WEB = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"
     ],
 )
 def test_flags_become_targets(flags: dict[str, Any], spec: dict[str, Any]) -> None:
-    made = autoscaler_for(WEB, {"most": 5, "fewest": -1, "cpu": "", "memory": "", "name": "", **flags})
+    made = autoscaler_for(WEB, {"max_replicas": 5, "min_replicas": -1, "cpu": "", "memory": "", "name": "", **flags})
     assert made["metadata"] == {"name": "web"}
     if "metrics" in spec:
         metrics = [{"type": "Resource", "resource": {"name": name, "target": aim}} for name, aim in spec["metrics"]]

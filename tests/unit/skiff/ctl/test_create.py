@@ -99,7 +99,7 @@ def test_a_certificate_and_its_key_may_come_through_pipes(capsys: pytest.Capture
     for key, code in ((one.key, 0), (other.key, 1), (b"", 1)):
         files = [f"--cert={pipe(one.certificate)}", f"--key={pipe(key)}"]
         assert run(["create", "secret", "tls", "x", *files, "--dry-run=client"]) == code
-    assert capsys.readouterr().err.count("are not the PEM files") == 2
+    assert capsys.readouterr().err.count("must be a PEM certificate") == 2
     for end in ends:
         os.close(end)
 

@@ -23,7 +23,7 @@ def test_times_are_past(text: str, before: int) -> None:
 
 def test_dates() -> None:
     assert time_of("2026-01-31T14:05:00Z", NOW) == time_of("2026-01-31T15:05:00+01:00", NOW) == 1769868300
-    with pytest.raises(CommandError, match="is no time"):
+    with pytest.raises(CommandError, match="is not a time"):
         time_of("2026-31-01", NOW)
 
 

@@ -96,10 +96,10 @@ def test_the_program_does_not_run_for_a_given_token(tmp_path: Path) -> None:
     ("answer", "rest", "why"),
     [
         ("no", {}, "did not write an ExecCredential"),
-        (credential(), {}, "answered without credentials"),
+        (credential(), {}, "returned no credentials"),
         (credential(clientKeyData="key"), {}, "a key with its certificate"),
-        ({**credential(token="t"), "apiVersion": f"{V1}beta1"}, {}, f"must answer with apiVersion {V1},"),
-        (credential(token="t"), {"code": 3}, "it ended with 3"),
+        ({**credential(token="t"), "apiVersion": f"{V1}beta1"}, {}, f"must return apiVersion {V1},"),
+        (credential(token="t"), {"code": 3}, "it exited with code 3"),
         (
             credential(token="t"),
             {"command": "no-such", "installHint": "get it from the shop"},
@@ -115,7 +115,7 @@ def test_trouble_is_told_in_one_sentence(tmp_path: Path, answer: Any, rest: dict
 
 
 def test_services_run_no_programs(tmp_path: Path) -> None:
-    with pytest.raises(KubeConfigError, match="services do not run programs for credentials"):
+    with pytest.raises(KubeConfigError, match="components do not support exec credential plugins"):
         KubeConfig.load(kubeconfig(tmp_path, credential(token="t-1")))
 
 

@@ -58,7 +58,7 @@ WEB = {"name": "web", "port": 80}
 def test_what_was_protected_does_not_become_public(guard: str) -> None:
     _, routes, comments = made(ingress(path(), nginx={guard: "deny all;"}))
     assert routes["shop.a.example"]["rules"] == [{"matches": [{"path": {"type": "PathPrefix", "value": "/"}}]}]
-    assert "default/shop: requests get status 500: add backendRefs when something else does what " in comments[0]
+    assert "default/shop: requests get status 500: add backendRefs once you have a replacement for " in comments[0]
 
 
 def test_other_sites_get_no_answers_for_a_users_cookies() -> None:
@@ -212,4 +212,4 @@ async def test_answers_are_compared(capsys: pytest.CaptureFixture[str]) -> None:
         finally:
             old.shutdown()
             new.shutdown()
-    assert capsys.readouterr().out == "http://a.example/a-beside: status '200', then '404'\n1 answers differ\n"
+    assert capsys.readouterr().out == "http://a.example/a-beside: status '200', then '404'\n1 responses differ\n"

@@ -64,7 +64,7 @@ def cause(pod: dict[str, Any], *warnings: dict[str, Any]) -> str:
             waiting("ErrImagePull", "pull access denied, repository does not exist"),
             "the registry has no image shop:2, or",
         ),
-        (waiting("ImagePullBackOff", "dial tcp 1.2.3.4:443: i/o timeout"), "node n1 cannot get image shop:2; "),
+        (waiting("ImagePullBackOff", "dial tcp 1.2.3.4:443: i/o timeout"), "node n1 cannot pull image shop:2; "),
         (waiting("ErrImageNeverPull", "Container image is not present"), "node n1 does not have image shop:2"),
         (
             waiting("CreateContainerConfigError", "couldn't find key pasword in Secret shop/db"),
@@ -76,12 +76,12 @@ def cause(pod: dict[str, Any], *warnings: dict[str, Any]) -> str:
         ),
         (
             crashing(128, "StartError", f'{RUNC}exec: "slep": executable file not found in $PATH'),
-            "the image of container web has no program slep; correct the command in deployment/shop",
+            "the image of container web has no executable slep; correct the command in deployment/shop",
         ),
         (crashing(137, "OOMKilled"), "container web needs more memory than 64Mi; raise resources.limits.memory in"),
-        (crashing(3), "container web ends with exit code 3; read more: skiffctl logs shop-5d4-x -c web --previous"),
-        (crashing(0, "Completed"), "container web comes to its end and is started again, for ever; "),
-        ({"state": ended(2)}, "container web ends with exit code 2; read more: skiffctl logs shop-5d4-x -c web"),
+        (crashing(3), "container web failed with exit code 3; read more: skiffctl logs shop-5d4-x -c web --previous"),
+        (crashing(0, "Completed"), "container web keeps exiting with code 0 and restarting; "),
+        ({"state": ended(2)}, "container web failed with exit code 2; read more: skiffctl logs shop-5d4-x -c web"),
     ],
 )
 def test_what_the_kubelet_says_of_a_container(state: dict[str, Any], sentence: str) -> None:
@@ -135,7 +135,7 @@ def node(name: str, cpu: str = "4", taint: str = "", **labels: str) -> dict[str,
         (
             {},
             [node("n1"), node("n2", "1")],
-            "the pod requests 3 cpu, and no node for it has more left than n1, with 2; ",
+            "the pod requests 3 cpu, and the eligible node with the most free is n1, with 2; ",
         ),
         (
             {},
@@ -189,12 +189,12 @@ def test_an_image_that_is_on_another_node() -> None:
             "no node has enough free devices for the pod; see what their drivers offer: skiffctl get resourceslices",
         ),
         ('admission webhook "a.b" denied the request: no owner', "webhook a.b refuses it: no owner; "),
-        ('failed calling webhook "a.b": failed to call webhook', "webhook a.b has to agree, and does not answer; "),
+        ('failed calling webhook "a.b": failed to call webhook', "webhook a.b is required but does not respond; "),
         ("unable to get metric: missing request for cpu in container web", "the pods request no cpu, of which"),
         ("NodeStatusUnknown: Kubelet stopped posting node status.", "the node does not report; "),
-        ("0/1 nodes are available: 1 Too many pods", "each node that would do has as many pods as it takes; "),
-        ("OutOfpods: Node didn't have enough resource: pods", "node  had no pods left when the pod came; "),
-        ("not scheduled by my-scheduler", "scheduler my-scheduler has not looked at the pod; see whether it runs, or "),
+        ("0/1 nodes are available: 1 Too many pods", "every eligible node has reached its pod limit; "),
+        ("OutOfpods: Node didn't have enough resource: pods", "node  had no pods left when the pod arrived; "),
+        ("not scheduled by my-scheduler", "scheduler my-scheduler has not processed the pod; see whether it runs, or "),
         ("Strange: something new", "something new"),
     ],
 )
@@ -249,21 +249,21 @@ def test_a_sidecar_that_is_stopped_after_the_work_has_not_crashed() -> None:
     done = with_sidecar({"state": ended(0, "Completed")}, {"state": ended(137)}, "Succeeded")
     assert causes.pod_problems(done, (), NOW) == []
     failed = with_sidecar({"state": ended(3)}, {"state": ended(137)}, "Failed")
-    assert cause(failed).startswith("container web ends with exit code 3")
+    assert cause(failed).startswith("container web failed with exit code 3")
 
 
 def test_a_pod_waits_for_the_end_of_plain_init_containers_only() -> None:
     starting = with_sidecar(waiting("PodInitializing", ""), {"state": {"running": {}}}, "Pending")
     assert cause(starting).startswith("the pod is not ready")
     del starting["spec"]["initContainers"][0]["restartPolicy"]
-    assert cause(starting).startswith("the pod waits for the end of init container side")
+    assert cause(starting).startswith("the pod is waiting for init container side")
 
 
 def test_what_cannot_be_changed_has_to_be_made_anew() -> None:
     image, program = "ErrImagePull: not found", 'exec: "slep": not found'
     job, bare = {"owner": "job/sum"}, {"owner": "pod/db", "container": "db"}
-    assert causes.sentence(image, job).endswith("correct the name in job/sum (delete it, and create it anew)")
-    assert causes.sentence(program, bare).endswith("correct the command in pod/db (delete it, and create it anew)")
+    assert causes.sentence(image, job).endswith("correct the name in job/sum (delete and recreate it)")
+    assert causes.sentence(program, bare).endswith("correct the command in pod/db (delete and recreate it)")
     assert causes.sentence(image, bare).endswith("skiffctl set image pod/db db=IMAGE")
 
 
